@@ -100,90 +100,39 @@ impl Activity {
     }
 }
 
-/// The name of a metric, its kind, what it means, and its samples without the name.
-type Family = (&'static str, &'static str, &'static str, Vec<String>);
+/// The text of the metrics so far.
+#[derive(Default)]
+struct Page(String);
+
+impl Page {
+    /// The samples lack the metric's name.
+    fn add(&mut self, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = String>) {
+        self.0 += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        self.0
+            .extend(samples.into_iter().map(|sample| format!("{name}{sample}\n")));
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: usize) {
+        self.add(name, "gauge", help, [format!(" {value}")]);
+    }
+
+    fn counter(&mut self, name: &str, help: &str, counter: &Counter) {
+        self.add(name, "counter", help, [format!(" {}", counter.get())]);
+    }
+}
 
 impl Endpoint {
     /// All its metrics.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let text = |(name, kind, help, samples): Family| {
-            samples.iter().fold(
-                format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
-                |text, sample| text + name + sample + "\n",
-            )
-        };
-        let families = self.of_ports().into_iter().chain(self.of_all());
-        families
-            .chain(self.of_state())
-            .chain(self.of_cells())
-            .chain([self.of_routes()])
-            .map(text)
-            .collect()
+        let mut page = Page::default();
+        self.of_ports(&mut page);
+        self.of_all(&mut page);
+        self.of_cells(&mut page);
+        page.0
     }
 
-    fn of_state(&self) -> [Family; 2] {
-        let cells = lock(&self.cells);
-        let placements = cells.map.iter().flat_map(|map| map.placements());
-        // Both cells of a move name its shards.
-        let moves = placements.filter_map(|placement| placement.moving);
-        let moving = moves.fold(ShardSet::EMPTY, |all, (shard_move, _)| all | shard_move.shards);
-        [
-            (
-                names::ENDPOINT_PAUSED,
-                "Whether the console has paused it",
-                usize::from(cells.paused),
-            ),
-            (
-                names::ENDPOINT_MOVING_SHARDS,
-                "Shards that move between cells",
-                moving.count(),
-            ),
-        ]
-        .map(|(name, help, value)| (name, "gauge", help, vec![format!(" {value}")]))
-    }
-
-    fn of_routes(&self) -> Family {
-        let ways = [Strategy::Spread, Strategy::Pushed, Strategy::Gathered]
-            .map(|strategy| (strategy.name(), &self.metrics.ways[strategy as usize]));
-        let routes = [("one_cell", &self.metrics.one_cell)].into_iter().chain(ways);
-        let samples = routes.map(|(route, counter)| format!("{{route=\"{route}\"}} {}", counter.get()));
-        (
-            names::ENDPOINT_STATEMENTS,
-            "counter",
-            "Statements by their route, with several cells",
-            samples.collect(),
-        )
-    }
-
-    fn of_cells(&self) -> [Family; 4] {
-        let metrics = &self.metrics;
-        [
-            (
-                names::ENDPOINT_REROUTED,
-                "Transactions that were repeated to reach their shards",
-                &metrics.rerouted,
-            ),
-            (
-                names::ENDPOINT_DISTRIBUTED,
-                "Transactions that have written in several cells, and committed",
-                &metrics.distributed,
-            ),
-            (
-                names::ENDPOINT_DEADLOCKS,
-                "Deadlocks between cells that it has ended",
-                &metrics.deadlocks,
-            ),
-            (
-                names::ENDPOINT_SNAPSHOTS_REPEATED,
-                "Snapshots of several cells that were taken again, because a commit or a move was under way",
-                &metrics.snapshots_repeated,
-            ),
-        ]
-        .map(|(name, help, counter)| (name, "counter", help, vec![format!(" {}", counter.get())]))
-    }
-
-    fn of_ports(&self) -> [Family; 6] {
+    fn of_ports(&self, page: &mut Page) {
         let clients = self.clients.all();
         let each = |samples: &dyn Fn(Access, &Port, &str) -> Vec<String>| {
             [Access::Write, Access::Read]
@@ -210,18 +159,17 @@ impl Endpoint {
         let queries = each(&|_, counters, label| vec![format!("{{{label}}} {}", counters.queries.get())]);
         let times = each(&|_, counters, label| counters.transactions.samples(label));
         let waits = each(&|_, counters, label| counters.waits.samples(label));
-        [
-            (names::ENDPOINT_CLIENTS, "gauge", "Clients", by_state),
-            (names::ENDPOINT_SERVERS, "gauge", "Server connections", servers),
-            (names::ENDPOINT_BYTES, "counter", "Bytes from and to clients", bytes),
-            (names::ENDPOINT_QUERIES, "counter", "Queries", queries),
-            (names::ENDPOINT_TRANSACTION, "histogram", "Time on a server", times),
-            (names::ENDPOINT_WAIT, "histogram", "Wait for a server connection", waits),
-        ]
+        page.add(names::ENDPOINT_CLIENTS, "gauge", "Clients", by_state);
+        page.add(names::ENDPOINT_SERVERS, "gauge", "Server connections", servers);
+        page.add(names::ENDPOINT_BYTES, "counter", "Bytes from and to clients", bytes);
+        page.add(names::ENDPOINT_QUERIES, "counter", "Queries", queries);
+        page.add(names::ENDPOINT_TRANSACTION, "histogram", "Time on a server", times);
+        page.add(names::ENDPOINT_WAIT, "histogram", "Wait for a server connection", waits);
     }
 
-    fn of_all(&self) -> [Family; 5] {
-        let (metrics, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
+    fn of_all(&self, page: &mut Page) {
+        let (metrics, ready) = (&self.metrics, self.not_ready().is_none().into());
+        page.gauge(names::ENDPOINT_READY, "Whether a transaction finds a node", ready);
         let outcomes = [
             ("repeated", &metrics.repeated),
             ("committed", &metrics.committed),
@@ -230,37 +178,67 @@ impl Endpoint {
             ("unknown", &metrics.unknown),
         ];
         let outcomes = outcomes.map(|(outcome, count)| format!("{{outcome=\"{outcome}\"}} {}", count.get()));
-        [
-            (
-                names::ENDPOINT_READY,
-                "gauge",
-                "Whether a transaction finds a node",
-                one(self.not_ready().is_none().into()),
-            ),
-            (
-                names::ENDPOINT_INTERRUPTED,
-                "counter",
-                "Transactions that lost their server",
-                outcomes.into(),
-            ),
-            (
-                names::ENDPOINT_TIMEOUTS,
-                "counter",
-                "Clients that waited in vain",
-                one(metrics.timeouts.get()),
-            ),
-            (
-                names::ENDPOINT_REFUSED,
-                "counter",
-                "Logins that were refused",
-                one(metrics.refused.get()),
-            ),
-            (
-                names::ENDPOINT_PARSED,
-                "counter",
-                "Texts that the grammar has read",
-                one(metrics.parsed.get()),
-            ),
-        ]
+        page.add(
+            names::ENDPOINT_INTERRUPTED,
+            "counter",
+            "Transactions that lost their server",
+            outcomes,
+        );
+        page.counter(
+            names::ENDPOINT_TIMEOUTS,
+            "Clients that waited in vain",
+            &metrics.timeouts,
+        );
+        page.counter(names::ENDPOINT_REFUSED, "Logins that were refused", &metrics.refused);
+        page.counter(
+            names::ENDPOINT_PARSED,
+            "Texts that the grammar has read",
+            &metrics.parsed,
+        );
+        let paused = lock(&self.cells).paused.into();
+        page.gauge(names::ENDPOINT_PAUSED, "Whether the console has paused it", paused);
+    }
+
+    fn of_cells(&self, page: &mut Page) {
+        let (metrics, map) = (&self.metrics, lock(&self.cells).map.clone());
+        let placements = map.iter().flat_map(|map| map.placements());
+        // Both cells of a move name its shards.
+        let moves = placements.filter_map(|placement| placement.moving);
+        let moving = moves.fold(ShardSet::EMPTY, |all, (shard_move, _)| all | shard_move.shards);
+        page.gauge(
+            names::ENDPOINT_MOVING_SHARDS,
+            "Shards that move between cells",
+            moving.count(),
+        );
+        page.counter(
+            names::ENDPOINT_REROUTED,
+            "Transactions that were repeated to reach their shards",
+            &metrics.rerouted,
+        );
+        page.counter(
+            names::ENDPOINT_DISTRIBUTED,
+            "Transactions that have written in several cells, and committed",
+            &metrics.distributed,
+        );
+        page.counter(
+            names::ENDPOINT_DEADLOCKS,
+            "Deadlocks between cells that it has ended",
+            &metrics.deadlocks,
+        );
+        page.counter(
+            names::ENDPOINT_SNAPSHOTS_REPEATED,
+            "Snapshots of several cells that were taken again, because a commit or a move was under way",
+            &metrics.snapshots_repeated,
+        );
+        let ways = [Strategy::Spread, Strategy::Pushed, Strategy::Gathered]
+            .map(|strategy| (strategy.name(), &metrics.ways[strategy as usize]));
+        let routes = [("one_cell", &metrics.one_cell)].into_iter().chain(ways);
+        let samples = routes.map(|(route, counter)| format!("{{route=\"{route}\"}} {}", counter.get()));
+        page.add(
+            names::ENDPOINT_STATEMENTS,
+            "counter",
+            "Statements by their route, with several cells",
+            samples,
+        );
     }
 }
