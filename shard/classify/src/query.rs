@@ -7,6 +7,7 @@ use pg_raw_parse::list::NodeList;
 use pg_raw_parse::nodes::{FuncCall, RangeVar, SelectStmt};
 use pg_raw_parse::raw::A_Expr_Kind;
 use pg_raw_parse::walk::{Recurse, walk_manual};
+use synapse_shard_sql::tree::{function_name, type_name};
 
 use crate::catalog::SYSTEM_COLUMNS;
 use crate::judge::Judge;
@@ -110,14 +111,7 @@ impl Judge<'_> {
                     self.may_use(Use::Call, name);
                 }
             }
-            Node::TypeName(of) => self.may_use(
-                Use::Read,
-                of.names()
-                    .iter()
-                    .next_back()
-                    .and_then(|word| word.sval())
-                    .unwrap_or_default(),
-            ),
+            Node::TypeName(of) => self.may_use(Use::Read, type_name(of).unwrap_or_default()),
             Node::CommonTableExpr(with) => named.own.extend(with.ctename()),
             Node::ParamRef(_) => self.verdict.has_parameters = true,
             _ => {}
@@ -156,12 +150,7 @@ impl Judge<'_> {
     }
 
     fn call(&mut self, call: &FuncCall) -> Effect {
-        let name = call
-            .funcname()
-            .iter()
-            .next_back()
-            .and_then(Node::as_str)
-            .unwrap_or_default();
+        let name = function_name(call);
         let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
         let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
         self.uses(Use::Call, name);

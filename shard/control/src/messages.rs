@@ -203,7 +203,8 @@ pub enum Answer {
 }
 
 /// A role of the server.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, derive_more::Debug, Serialize, Deserialize)]
+#[debug("Role {{ .. }}")]
 pub struct Role {
     /// `rolpassword`, unless it has expired.
     pub secret: Option<String>,
@@ -227,12 +228,6 @@ pub struct Role {
     pub awaits_apply: Appended<bool>,
     /// The settings that `ALTER ROLE` and `ALTER DATABASE` give it, in lower case.
     pub own_settings: Appended<Vec<String>>,
-}
-
-impl std::fmt::Debug for Role {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Role").finish_non_exhaustive()
-    }
 }
 
 /// A commit that was sent and not answered.

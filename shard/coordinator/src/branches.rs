@@ -276,8 +276,8 @@ impl<'a, C: Cells> Branches<'a, C> {
     pub(crate) async fn release_for_retry(&mut self) -> Failure {
         self.roll_back_all().await;
         self.give_back_parked();
-        let (is_closed, binding) = (self.connections.active.is_closed(), &mut self.turn().binding);
-        let is_free = !inspect::has_changed_state(binding) && handover::release_unread(binding) && !is_closed;
+        let binding = &mut self.turn().binding;
+        let is_free = !inspect::has_changed_state(binding) && handover::release_unread(binding);
         self.ledger.is_first_free = is_free;
         if !is_free {
             self.host.count(Counted::Rerouted);
@@ -312,7 +312,7 @@ impl<'a, C: Cells> Branches<'a, C> {
         let first = self.first();
         self.connections.activate(first);
         for mut branch in self.connections.parked.drain(..) {
-            if handover::release_unread(&mut turn_on(self.cells, &mut branch).binding) && !branch.is_closed() {
+            if handover::release_unread(&mut turn_on(self.cells, &mut branch).binding) {
                 branch.give_back();
             }
         }

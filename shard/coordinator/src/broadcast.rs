@@ -261,7 +261,7 @@ pub(crate) fn before_parse(turn: &mut Turn<'_>, message: Request<'_>, following:
             shards: ShardSet::EMPTY,
         };
         match one_cell::place(turn, Target::Cell(CellName::MAIN), needs, Some(verdict)) {
-            Err(Held::Stalled) => return Err(Stalled),
+            Err(Held::Stalled(Stalled)) => return Err(Stalled),
             // If the statement cannot go there, its `Bind` says why.
             Ok(()) | Err(Held::Refused(_)) => {}
         }

@@ -84,7 +84,7 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     branches.attempts.was_unpreparable = shared.is_unpreparable.load(Relaxed) && !matches!(outcome, Outcome::Committed);
     let (has_two_phases, warning) = (shared.has_two_phases.load(Relaxed), lock(&shared.warning).take());
     shared.asker.finish(branches.relay());
-    let is_open = !branches.connections.active.is_closed();
+    let is_open = !branches.connections.active.backend().is_abandoned;
     let end = match outcome {
         Outcome::Committed => {
             if has_two_phases {

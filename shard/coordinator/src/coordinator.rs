@@ -12,7 +12,7 @@ use crate::branches::{Branches, Connections, Ledger};
 use crate::each_cell::Maintenance;
 use crate::multi_cell::retries::SnapshotRetries;
 use crate::multi_cell::{Query, run};
-use crate::port::Cells;
+use crate::port::{Cells, Host};
 use crate::split::copy;
 use crate::{broadcast, commit, each_cell, one_cell};
 
@@ -56,7 +56,7 @@ struct Open<C: Cells> {
 /// What one attempt at a transaction leaves for the next.
 pub(crate) struct Attempts<C: Cells> {
     pub(crate) reserved: Option<Box<Reserved<C::Connection>>>,
-    pub(crate) snapshot_retries: Option<Box<SnapshotRetries<C::Node>>>,
+    pub(crate) snapshot_retries: Option<Box<SnapshotRetries<<C::Host as Host>::Node>>>,
     /// Whether the deciding branch of the last broadcast has failed, and could not be prepared.
     pub(crate) was_unpreparable: bool,
 }
@@ -86,7 +86,7 @@ impl<C: Cells> Default for Coordinator<C> {
 impl<C: Cells> Coordinator<C> {
     /// Comes after [`Step::Paused`]. Afterwards `active` is the connection with which the relay goes on.
     ///
-    /// When `departure` returns, the client has gone and [`Host::interruption`](crate::Host::interruption) says so. The session then ends.
+    /// When `departure` returns, the client has gone and [`Host::interruption`] says so. The session then ends.
     pub async fn run(
         &mut self,
         cells: &mut C,

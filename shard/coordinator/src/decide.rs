@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use derive_more::From;
 use synapse_shard_classify::Verdict;
 use synapse_shard_map::{Found, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
@@ -94,7 +95,7 @@ fn run(
             broadcast,
             ..Check::of(route, needs.shards)
         }))),
-        Err(Held::Stalled) => Err(Stalled),
+        Err(Held::Stalled(Stalled)) => Err(Stalled),
         Err(Held::Refused(problem)) => {
             turn.binding.drain()?;
             if demand.is_unreadable() {
@@ -107,23 +108,12 @@ fn run(
 }
 
 /// Why a statement does not go on in the present cell.
+#[derive(From)]
 pub(crate) enum Held {
     /// The statement waits, and is tried again.
-    Stalled,
+    Stalled(Stalled),
     /// The client gets this error.
     Refused(Problem),
-}
-
-impl From<Stalled> for Held {
-    fn from(Stalled: Stalled) -> Self {
-        Held::Stalled
-    }
-}
-
-impl From<Problem> for Held {
-    fn from(problem: Problem) -> Self {
-        Held::Refused(problem)
-    }
 }
 
 /// Holds a statement back while the catalogue cannot explain its names.

@@ -21,11 +21,9 @@ pub const YIELDED: &str = "57P98";
 /// One client's session at its endpoint.
 pub trait Cells: Send {
     /// A connection to a cell.
-    type Connection: Connection<Node = Self::Node>;
-    /// A node of a cell.
-    type Node: Node;
+    type Connection: Connection<Node = <Self::Host as Host>::Node>;
     /// See [`Cells::host`].
-    type Host: Host<Node = Self::Node>;
+    type Host: Host;
 
     /// The session's state.
     fn session(&mut self) -> (&mut Relay, &mut Dispatcher);
@@ -160,11 +158,8 @@ pub trait Connection: Send {
     /// Cancels its statement. Returns whether the server has got the request.
     fn cancel(&mut self) -> impl Future<Output = bool> + Send;
 
-    /// Closes it, so that the server rolls back what is open.
+    /// Closes it, so that the server rolls back what is open, and calls [`Backend::abandon`].
     fn close(&mut self);
-
-    /// Whether [`Connection::close`] was called.
-    fn is_closed(&self) -> bool;
 
     /// Returns it to its pool. A connection that is dropped is closed.
     fn give_back(self);

@@ -298,7 +298,7 @@ impl Splitting {
             let target = cell_of(turn, shards).map_or(Target::Unknown, Target::Cell);
             match one_cell::place(turn, target, Needs { main: false, shards }, Some(&self.verdict)) {
                 Ok(()) => {}
-                Err(Held::Stalled) => return Err(Stalled),
+                Err(Held::Stalled(Stalled)) => return Err(Stalled),
                 Err(Held::Refused(problem)) => return turn.binding.refuse_statement(problem),
             }
         }

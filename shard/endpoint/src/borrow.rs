@@ -1,25 +1,21 @@
 //! Gets a session a connection to the right node.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::Duration;
 
 use synapse_engine_identity::{CellName, VersionVector};
 use synapse_shard_control::{Answer, NodeRequest};
-use synapse_shard_relay::{Pooling, Problem, Settings};
+use synapse_shard_relay::{Pooling, Problem, Settings, cancelled};
+use synapse_wal_retry::poll;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::cells::Cells;
 use crate::clients::Activity;
-use crate::directory::Directory;
+use crate::directory::{Directory, Floor};
 use crate::node_pools::{Access, NodePools};
 use crate::open::Opener;
 use crate::plan::Plan;
 use crate::pool::{Permit, Pool, Server};
-use crate::port::interrupted;
 use crate::pump::while_connected;
 use crate::session::{Checkout, NextConnection, Over, Session, read_only};
 use crate::{Endpoint, lock};
@@ -61,17 +57,10 @@ impl Session {
     pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Checkout>, Over> {
         let (plan, next, config) = (self.plan(), self.next, self.endpoint.config());
         let (client, deadline, mut failure) = (Arc::clone(&self.client), asked + config.wait_timeout, None);
-        let borrowed = {
-            let mut borrowing = pin!(timeout_at(deadline, self.wait(None, (plan, next), asked, &mut failure)));
-            let is_over = || client.wants_cancel() || client.killed.load(Ordering::Relaxed);
-            poll_fn(|context| {
-                if is_over() {
-                    Poll::Ready(None)
-                } else {
-                    borrowing.as_mut().poll(context).map(Some)
-                }
-            })
-            .await
+        let borrowed = tokio::select! {
+            biased;
+            () = client.interruption() => None,
+            borrowed = timeout_at(deadline, self.wait(None, (plan, next), asked, &mut failure)) => Some(borrowed),
         };
         match borrowed {
             Some(Ok(Ok(checkout))) => Ok(Some(checkout)),
@@ -110,9 +99,9 @@ impl Session {
         );
         let borrowed = tokio::select! {
             biased;
-            problem = poll_fn(|_| interrupted(&client).map_or(Poll::Pending, Poll::Ready)) => {
+            () = client.interruption() => {
                 client.cancel_done();
-                return Err(problem);
+                return Err(cancelled());
             }
             borrowed = timeout_at(deadline, self.wait(Some(cell), (plan, next), asked, &mut failure)) => borrowed,
         };
@@ -120,7 +109,7 @@ impl Session {
     }
 
     fn plan(&mut self) -> Plan {
-        Plan::of(&self.endpoint, &self.client, self.pooling, &mut self.relay)
+        Plan::of(&self.endpoint, &self.client, &mut self.relay)
     }
 
     pub(crate) fn next_cell(&mut self) -> Option<CellName> {
@@ -171,7 +160,7 @@ impl Session {
             }
             let permit = if self.only_greets() && lock(&self.endpoint.cells).paused {
                 Box::pin(pool.permit_only_for_login()).await
-            } else if self.only_greets() && self.pooling != Pooling::Session {
+            } else if self.only_greets() && self.relay.pooling != Pooling::Session {
                 Box::pin(pool.permit_for_login()).await
             } else {
                 let received = &self.endpoint.metrics.port(self.client.who.port).received;
@@ -180,7 +169,7 @@ impl Session {
             let Some(permit) = permit else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
             let server = match self.idle_server(&permit, opening, next) {
-                Some(server) => Ok(server),
+                idle @ Some(_) => idle,
                 None => {
                     let own = self
                         .ungreeted
@@ -197,9 +186,8 @@ impl Session {
                     Box::pin(opener.open(&node_pools, access, opening, (asked, &mut *failure))).await?
                 }
             };
-            match server {
-                Ok(server) => return Ok(Checkout::new(server, permit, node_pools, access)),
-                Err(why) => *failure = Some(why),
+            if let Some(server) = server {
+                return Ok(Checkout::new(server, permit, node_pools, access));
             }
         }
     }
@@ -232,13 +220,9 @@ impl Session {
         self.is(Activity::Waiting(None), asked);
         let (endpoint, who, seats) = (&*self.endpoint, &self.client.who, &mut self.seats);
         let route = |node_pools: &Arc<NodePools>| {
-            (
-                Arc::clone(node_pools),
-                node_pools.pool(
-                    (access, Arc::clone(&who.role)),
-                    endpoint.config().pool_size_of(&who.role),
-                ),
-            )
+            let size = endpoint.config().pool_size_of(&who.role);
+            let pool = node_pools.pool((access, Arc::clone(&who.role)), size);
+            (Arc::clone(node_pools), pool)
         };
         let pause = if only_greets { Pause::Passes } else { Pause::Holds };
         let of_writes = |directory: &mut Directory| directory.writer.as_ref().map(route);
@@ -271,13 +255,10 @@ impl Session {
         };
         let (chosen, is_current) = endpoint.until(cell, pause, reader).await;
         let asked = async {
-            timeout(
-                endpoint.config().failover_after,
-                chosen.0.contact.ask(NodeRequest::Applied((*floor).clone())),
-            )
-            .await
+            let (limit, question) = (endpoint.config().failover_after, NodeRequest::Applied((*floor).clone()));
+            chosen.0.contact.ask_within(limit, question).await
         };
-        if is_current || matches!(asked.await, Ok(Ok(Answer::Whether(true)))) {
+        if is_current || matches!(asked.await, Some(Answer::Whether(true))) {
             return Ok(chosen.clone());
         }
         Ok(endpoint.until(cell, pause, of_writer).await)
@@ -288,13 +269,16 @@ impl Session {
         let endpoint = Arc::clone(&self.endpoint);
         let is_current = async {
             let floor = endpoint.floor(node_pools.cell, Instant::now()).await;
-            loop {
-                match node_pools.contact.ask(NodeRequest::Applied((*floor).clone())).await {
-                    Ok(Answer::Whether(true)) => return,
-                    Ok(_) => {}
-                    Err(_) => sleep(RETRY_DELAY).await,
+            // The node itself waits a moment before it says no.
+            poll("a reader's node to catch up", RETRY_DELAY, || async {
+                while let Ok(answer) = node_pools.contact.ask(NodeRequest::Applied((*floor).clone())).await {
+                    if matches!(answer, Answer::Whether(true)) {
+                        return true;
+                    }
                 }
-            }
+                false
+            })
+            .await
         };
         let limit = endpoint.config().wait_timeout;
         if timeout(limit, node_pools.gone.run_until_cancelled(is_current))
@@ -398,22 +382,19 @@ impl Endpoint {
             if let Some((_, position)) = floor.as_ref().filter(|(asked, _)| *asked >= since) {
                 return Arc::clone(position);
             }
-            let (node_pools, asked) = (
-                self.until(cell, Pause::Passes, |directory| directory.writer.clone())
-                    .await,
-                Instant::now(),
-            );
-            if let Some(Ok(Answer::Position(position))) = node_pools
-                .gone
-                .run_until_cancelled(node_pools.contact.ask(NodeRequest::Position))
-                .await
-                // A node that has lost the lease reports that before it answers.
-                && !node_pools.is_shut()
-            {
-                *floor = Some((asked, Arc::new(position)));
-            } else {
-                sleep(RETRY_DELAY).await;
-            }
+            *floor = poll("a writer's position", RETRY_DELAY, || self.ask_position(cell)).await;
         }
+    }
+
+    async fn ask_position(&self, cell: CellName) -> Option<Floor> {
+        let writer = self
+            .until(cell, Pause::Passes, |directory| directory.writer.clone())
+            .await;
+        let asked = Instant::now();
+        let Answer::Position(position) = writer.ask(NodeRequest::Position).await? else {
+            return None;
+        };
+        // A node that has lost the lease reports that before it answers.
+        (!writer.is_shut()).then(|| (asked, Arc::new(position)))
     }
 }

@@ -9,6 +9,7 @@ use synapse_engine_identity::Origin;
 use synapse_shard_classify::{Cache, Catalog, Freshness};
 use synapse_shard_control::{Answer, NodeRequest, Report};
 use synapse_shard_relay::Relay;
+use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep};
 
 use crate::session::Over;
@@ -148,6 +149,7 @@ impl Endpoint {
 /// Fetches the catalogue whenever it has changed.
 pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
     let (copy, mut changed) = (&endpoint.catalog, endpoint.changed.subscribe());
+    let mut failures = Failures::to("read which functions write");
     while changed.changed().await.is_ok() {
         let Some((contact, report)) = lock(&endpoint.cells).informant() else {
             continue;
@@ -161,13 +163,11 @@ pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
             lock(&copy.state).replace(*catalog, wanted);
             copy.version.fetch_add(1, Ordering::Release);
             endpoint.changed.send_replace(());
+            failures.reset();
             // A migration must not keep the node busy with copies.
             RETRY_DELAY.min(5 * began.elapsed())
         } else {
-            tracing::warn!(
-                why = answer.err(),
-                "the endpoint cannot read which functions write; retrying"
-            );
+            failures.add(&answer.err().unwrap_or_default());
             RETRY_DELAY
         };
         sleep(pause).await;

@@ -1,13 +1,15 @@
 //! The clients that have signed in, as others see and signal them.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use synapse_engine_identity::NodeId;
+use synapse_shard_relay::wire::{FromServer, put};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -49,7 +51,7 @@ pub(crate) struct Client {
     /// What it does, and since when.
     pub(crate) activity: Mutex<(Activity, Instant)>,
     /// Wakes the client's task.
-    pub(crate) waker: OnceLock<Waker>,
+    waker: OnceLock<Waker>,
     pub(crate) killed: AtomicBool,
     /// The client's session is to look whether it is still connected.
     pub(crate) is_doubted: AtomicBool,
@@ -58,6 +60,18 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// From now on [`Client::wake`] wakes the calling task.
+    pub(crate) async fn attach(&self) {
+        let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        self.waker.get_or_init(|| waker);
+    }
+
+    /// Appends its `BackendKeyData`.
+    pub(crate) fn put_key(&self, out: &mut Vec<u8>) {
+        let (pid, secret) = (self.pid.to_be_bytes(), self.secret.to_be_bytes());
+        put(out, FromServer::BackendKeyData, &[&pid, &secret]);
+    }
+
     pub(crate) fn wake(&self) {
         self.waker.get().into_iter().for_each(Waker::wake_by_ref);
     }
@@ -79,6 +93,16 @@ impl Client {
 
     pub(crate) fn wants_cancel(&self) -> bool {
         self.cancel.load(Ordering::Acquire)
+    }
+
+    /// Whether it has cancelled its statement, or its session is to end.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.wants_cancel() || self.killed.load(Ordering::Relaxed)
+    }
+
+    /// Returns when that is so. It registers no waker, so only the attached task can wait for it.
+    pub(crate) async fn interruption(&self) {
+        poll_fn(|_| self.is_interrupted().then_some(()).map_or(Poll::Pending, Poll::Ready)).await;
     }
 
     pub(crate) fn cancel_done(&self) {

@@ -10,13 +10,16 @@ use synapse_shard_control::Role;
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
 use synapse_wal_client::Duplex;
-use tokio::time::{Instant, sleep};
+use synapse_wal_retry::Schedule;
+use tokio::time::sleep;
 
 use crate::Endpoint;
 use crate::agent::unrecorded;
-use crate::clients::Activity;
-use crate::pool::{Error, read_message, write_all};
+use crate::clients::{Activity, Seen};
+use crate::pool::{Error, read_message, write_all, write_message};
 
+/// How often `PAUSE` looks for clients that still hold a connection.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RELOAD, RECONNECT, KILL, KILL_CLIENT id";
 const PARAMETERS: [&str; 5] = [
     "server_version\x0014.0 (SynapseDB console)",
@@ -49,7 +52,6 @@ const OF_DRIVERS: [&str; 16] = [
 struct Console<'a> {
     endpoint: &'a Endpoint,
     database: &'a str,
-    out: Vec<u8>,
 }
 
 /// A session that the endpoint answers by itself.
@@ -100,17 +102,12 @@ pub(crate) async fn run(
     if !role.monitors {
         return Err(lacks("pg_monitor").into());
     }
-    let mut talk = Talk::begin();
+    let (console, mut talk) = (Console { endpoint, database }, Talk::begin());
     while let Some(command) = talk.next(socket).await? {
-        let mut console = Console {
-            endpoint,
-            database,
-            out: Vec::new(),
-        };
         let command = command.to_uppercase();
         let words: Vec<&str> = command.trim_end().trim_end_matches(';').split_whitespace().collect();
         let done = match words[..] {
-            ["SHOW", what] => console.show(what).ok_or_else(unknown),
+            ["SHOW", what] => console.show(what, &mut talk.out).ok_or_else(unknown),
             [] => Ok(()),
             ["SET", ref rest @ ..] => set(rest),
             _ if !role.signals => {
@@ -124,7 +121,6 @@ pub(crate) async fn run(
                 .await
                 .inspect(|()| tracing::info!(role = name, command, "a command of the console was carried out")),
         };
-        talk.out = console.out;
         match (done, words.first()) {
             (Ok(()), Some(word)) => put(&mut talk.out, FromServer::CommandComplete, &[word.as_bytes(), b"\0"]),
             (Ok(()), None) => put(&mut talk.out, FromServer::EmptyQuery, &[]),
@@ -148,15 +144,8 @@ fn act(client: &Act, words: &[&str]) -> Option<Act> {
 
 async fn refuse_until_sync(socket: &mut Box<dyn Duplex>) -> std::io::Result<()> {
     let problem = Problem::new("0A000", "the console takes simple queries only");
-    let mut error = Vec::new();
-    put(
-        &mut error,
-        FromServer::Error,
-        &[&problem
-            .hint("Use psql, or the driver's simple query mode.")
-            .body("ERROR")],
-    );
-    write_all(socket, &error).await?;
+    let problem = problem.hint("Use psql, or the driver's simple query mode.");
+    write_message(socket, FromServer::Error, &[&problem.body("ERROR")]).await?;
     while read_message::<FromClient>(socket).await?.0 != FromClient::Sync {}
     Ok(())
 }
@@ -234,32 +223,20 @@ impl Console<'_> {
 
     /// A pause gives up before the clients that it holds back do.
     async fn pause(&self) -> Result<(), Problem> {
-        let began = Instant::now();
+        let mut schedule = Schedule::every(POLL_INTERVAL).within(self.endpoint.config().wait_timeout / 2);
+        let holds = |(_, activity, _): &Seen| matches!(activity, Activity::Active { .. } | Activity::Waiting(Some(_)));
         self.hold();
+        sleep(POLL_INTERVAL).await;
         loop {
-            sleep(Duration::from_millis(20)).await;
-            let holds = |activity: &Activity| matches!(activity, Activity::Active { .. } | Activity::Waiting(Some(_)));
-            match self
-                .endpoint
-                .clients
-                .all()
-                .iter()
-                .filter(|(_, activity, _)| holds(activity))
-                .count()
-            {
-                _ if !crate::lock(&self.endpoint.cells).paused => {
-                    return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
-                }
-                0 => return Ok(()),
-                left if began.elapsed() > self.endpoint.config().wait_timeout / 2 => {
-                    self.endpoint.update(|cells| cells.paused = false);
-                    let problem = Problem::new(
-                        "55006",
-                        format!("the endpoint is not paused: clients still hold server connections ({left})"),
-                    );
-                    return Err(problem.hint("SHOW SERVERS lists them, and KILL_CLIENT ends one."));
-                }
-                _ => {}
+            let left = self.endpoint.clients.all().into_iter().filter(holds).count();
+            if !crate::lock(&self.endpoint.cells).paused {
+                return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
+            } else if left == 0 {
+                return Ok(());
+            } else if !schedule.wait().await {
+                self.endpoint.update(|cells| cells.paused = false);
+                let what = format!("the endpoint is not paused: clients still hold server connections ({left})");
+                return Err(Problem::new("55006", what).hint("SHOW SERVERS lists them, and KILL_CLIENT ends one."));
             }
         }
     }

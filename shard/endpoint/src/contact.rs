@@ -10,11 +10,13 @@ use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_transport::{Keys, Tunnel};
 use synapse_shard_control::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
 use synapse_wal_client::Duplex;
-use tokio::io::{ReadHalf, split};
+use synapse_wal_retry::Failures;
+use tokio::io::{AsyncReadExt, ReadHalf, split};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::pool::write_all;
 use crate::{Endpoint, audit, lock};
 
 /// The pause between two pings, and between two attempts to connect.
@@ -97,20 +99,26 @@ impl Contact {
             .ok_or("the node is gone")?
     }
 
+    /// `None` if the node has not answered in time, or has failed to.
+    pub(crate) async fn ask_within(&self, limit: Duration, question: NodeRequest) -> Option<Answer> {
+        timeout(limit, self.ask(question)).await.ok()?.ok()
+    }
+
+    /// Sends a cancel request to the node's server. That closes the connection after it has signalled its process.
+    pub(crate) async fn cancel(&self, request: &[u8]) -> io::Result<usize> {
+        let mut socket = self.enter(None).await?;
+        write_all(&mut socket, request).await?;
+        socket.read(&mut [0]).await
+    }
+
     /// Connects to the node's server through a gate, or without one for a cancel request.
     pub(crate) async fn enter(&self, gate: Option<u64>) -> io::Result<Box<dyn Duplex>> {
         match &self.way {
             Way::Own(node) => node.enter(gate).await.map_err(io::Error::other),
             Way::Tunnel(keys, address) => {
-                let mut tunnel = dial(
-                    keys,
-                    address,
-                    gate.map_or(Opening::Cancel, |gate| Opening::Session {
-                        control: self.number,
-                        gate,
-                    }),
-                )
-                .await?;
+                let control = self.number;
+                let opening = gate.map_or(Opening::Cancel, |gate| Opening::Session { control, gate });
+                let mut tunnel = dial(keys, address, opening).await?;
                 receive::<Result<(), String>>(&mut tunnel)
                     .await?
                     .map_err(io::Error::other)?;
@@ -133,15 +141,8 @@ impl Contact {
         });
         let asking = async {
             loop {
-                send(
-                    &mut to,
-                    &timeout(PAUSE, questions.recv())
-                        .await
-                        .ok()
-                        .flatten()
-                        .unwrap_or((0, NodeRequest::Ping)),
-                )
-                .await?;
+                let question = timeout(PAUSE, questions.recv()).await.ok().flatten();
+                send(&mut to, &question.unwrap_or((0, NodeRequest::Ping))).await?;
             }
         };
         let (catalog, catalogs) = watch::channel(None);
@@ -213,6 +214,7 @@ impl Contact {
         endpoint: &Endpoint,
         mut catalogs: watch::Receiver<Option<(CellName, Origin, u64)>>,
     ) -> io::Result<std::convert::Infallible> {
+        let mut failures = Failures::to("read a node's types");
         loop {
             catalogs.changed().await.map_err(io::Error::other)?;
             let Some((cell, origin, _)) = *catalogs.borrow_and_update() else {
@@ -221,8 +223,9 @@ impl Contact {
             let answer = self.ask(NodeRequest::Types).await;
             if let Ok(Answer::Types(types)) = answer {
                 lock(&endpoint.cells).of(cell).types_of(origin).set(types);
+                failures.reset();
             } else {
-                tracing::warn!(node = %origin.node, why = answer.err(), "the endpoint cannot read a node's types; retrying");
+                failures.add(&format_args!("{}: {}", origin.node, answer.err().unwrap_or_default()));
                 sleep(5 * PAUSE).await;
                 catalogs.mark_changed();
             }
@@ -240,14 +243,8 @@ async fn dial(keys: &Arc<Keys>, address: &str, opening: Opening) -> io::Result<B
 pub(crate) async fn keep_all(endpoint: Arc<Endpoint>) {
     let cluster = &endpoint.cluster;
     let tunnel = |address: &String| Way::Tunnel(Arc::clone(&cluster.keys), address.clone());
-    for (at, way) in cluster
-        .own
-        .clone()
-        .map(Way::Own)
-        .into_iter()
-        .chain(cluster.addresses.iter().map(tunnel))
-        .enumerate()
-    {
+    let own = cluster.own.iter().cloned().map(Way::Own);
+    for (at, way) in own.chain(cluster.addresses.iter().map(tunnel)).enumerate() {
         let endpoint = Arc::clone(&endpoint);
         tokio::spawn(async move {
             loop {

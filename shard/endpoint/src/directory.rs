@@ -47,6 +47,10 @@ impl Known {
         self.general.as_ref().filter(|node_pools| !node_pools.is_closing())
     }
 
+    fn all_pools(&self) -> impl Iterator<Item = &Arc<NodePools>> {
+        self.writer.iter().chain(&self.general)
+    }
+
     /// Notes an answer at another address. Returns whether the way is silent, and not the node: one that was frozen
     /// answers at all addresses at about the same time.
     fn answers_elsewhere(&mut self, now: Instant, patience: Duration) -> bool {
@@ -54,6 +58,7 @@ impl Known {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct Directory {
     pub(crate) config: EndpointSection,
     pub(crate) nodes: BTreeMap<NodeId, Known>,
@@ -75,14 +80,7 @@ impl Directory {
     pub(crate) fn new(config: EndpointSection) -> Self {
         Directory {
             config,
-            nodes: BTreeMap::new(),
-            types: BTreeMap::new(),
-            writer: None,
-            history: VecDeque::new(),
-            choices: 0,
-            stirred: false,
-            line: Arc::default(),
-            floor: Arc::default(),
+            ..Directory::default()
         }
     }
 
@@ -127,15 +125,11 @@ impl Directory {
     }
 
     pub(crate) fn forget(&mut self, contact: &Contact) {
-        for (_, known) in self
-            .nodes
-            .extract_if(.., |_, known| known.contact.number == contact.number)
-        {
-            known
-                .writer
-                .iter()
-                .chain(&known.general)
-                .for_each(|node_pools| self.stirred |= node_pools.follow(None));
+        let is_its = |_: &NodeId, known: &mut Known| known.contact.number == contact.number;
+        for (_, known) in self.nodes.extract_if(.., is_its) {
+            for node_pools in known.all_pools() {
+                self.stirred |= node_pools.follow(None);
+            }
         }
     }
 
@@ -178,17 +172,11 @@ impl Directory {
             let general = report.general.filter(|_| is_member);
             for (node_pools, gate) in [(&mut known.writer, term), (&mut known.general, general)] {
                 self.stirred |= node_pools.as_ref().is_some_and(|node_pools| node_pools.follow(gate));
-                *node_pools = node_pools
-                    .take()
-                    .filter(|node_pools| !node_pools.is_shut())
-                    .or_else(|| {
-                        Some(NodePools::new(
-                            report,
-                            gate?,
-                            Arc::clone(&known.contact),
-                            Arc::clone(&known.types),
-                        ))
-                    });
+                node_pools.take_if(|node_pools| node_pools.is_shut());
+                if let (None, Some(gate)) = (&node_pools, gate) {
+                    let (contact, types) = (Arc::clone(&known.contact), Arc::clone(&known.types));
+                    *node_pools = Some(NodePools::new(report, gate, contact, types));
+                }
             }
         }
         self.review_readers();
@@ -212,24 +200,10 @@ impl Directory {
         let due = self.history.front().filter(|(at, _)| now - *at >= max_lag);
         for known in self.nodes.values_mut() {
             if let Some(node_pools) = &known.writer {
-                node_pools
-                    .reserves
-                    .store(known.report.reserves.0, std::sync::atomic::Ordering::Relaxed);
-                node_pools
-                    .carries
-                    .store(known.report.carries.0, std::sync::atomic::Ordering::Relaxed);
-                node_pools
-                    .proves_order
-                    .store(known.report.proves_order.0, std::sync::atomic::Ordering::Relaxed);
-                node_pools
-                    .provisional
-                    .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
+                node_pools.follow_writer(&known.report);
             }
-            for node_pools in known.writer.iter().chain(&known.general) {
-                node_pools.follow_defaults(&known.report);
-                node_pools
-                    .has_peers
-                    .store(known.report.has_peers(), std::sync::atomic::Ordering::Relaxed);
+            for node_pools in known.all_pools() {
+                node_pools.follow_node(&known.report);
             }
             let reasons = [
                 (known.general().is_none(), "closed"),
@@ -342,11 +316,7 @@ impl Directory {
     }
 
     pub(crate) fn all_pools(&self) -> Vec<Arc<NodePools>> {
-        self.nodes
-            .values()
-            .flat_map(|known| known.writer.iter().chain(&known.general))
-            .cloned()
-            .collect()
+        self.nodes.values().flat_map(Known::all_pools).cloned().collect()
     }
 
     pub(crate) fn close_pools(&mut self, which: impl Fn(&PoolName) -> bool) {

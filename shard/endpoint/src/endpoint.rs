@@ -16,6 +16,7 @@ use synapse_shard_buffers::Budget;
 use synapse_shard_control::{Node, NodeRequest, Report};
 use synapse_shard_coordinator::Plans;
 use synapse_shard_map::Shard;
+use synapse_wal_retry::{Schedule, poll};
 use tokio::runtime::Builder;
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -38,7 +39,7 @@ const STACK_BYTES: usize = 128 << 20;
 /// How long open transactions may take when the endpoint stops.
 const GRACE: Duration = Duration::from_secs(5);
 /// How often idle connections expire, clients of long queries are checked, and the certificate is read again.
-const TIDY_EVERY: Duration = Duration::from_secs(5);
+const TIDY_INTERVAL: Duration = Duration::from_secs(5);
 /// A cancel request that falls further behind the answers waits for its timeout.
 const CANCELS_MAX: usize = 64;
 /// For how long `status` tells of a refused login.
@@ -59,6 +60,8 @@ pub struct Cluster {
 }
 
 /// An address for applications.
+#[derive(derive_more::Debug)]
+#[debug("Endpoint {{ config: {:?}, .. }}", self.config())]
 pub struct Endpoint {
     pub(crate) configured: Mutex<Configured>,
     pub(crate) cluster: Cluster,
@@ -90,14 +93,6 @@ pub struct Endpoint {
     pub(crate) seed: [u8; 32],
 }
 
-impl std::fmt::Debug for Endpoint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Endpoint")
-            .field("config", &self.config())
-            .finish_non_exhaustive()
-    }
-}
-
 impl Endpoint {
     /// An endpoint that does not listen yet.
     #[must_use]
@@ -124,10 +119,6 @@ impl Endpoint {
             configured: Mutex::new(Configured::new(config)),
             cluster,
         })
-    }
-
-    pub(crate) fn gather_limit(&self) -> usize {
-        usize::try_from(self.config().gather_limit.0).unwrap_or(usize::MAX)
     }
 
     /// Serves clients until `shutdown`.
@@ -188,7 +179,7 @@ impl Endpoint {
         tokio::spawn(deadlocks::watch(Arc::clone(self)));
         tokio::spawn(named_roles::watch(Arc::clone(self)));
         loop {
-            sleep(TIDY_EVERY).await;
+            sleep(TIDY_INTERVAL).await;
             self.clients.doubt_holders();
             self.tell_load();
             let all_pools = lock(&self.cells).all_pools();
@@ -252,10 +243,11 @@ impl Endpoint {
     pub fn empty(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.update(|cells| cells.stopping = true);
-            let began = Instant::now();
-            while !self.clients.all().is_empty() && began.elapsed() < GRACE {
-                sleep(Duration::from_millis(10)).await;
-            }
+            let schedule = Schedule::every(Duration::from_millis(10)).within(GRACE);
+            poll("the clients to leave", schedule, || async {
+                self.clients.all().is_empty()
+            })
+            .await;
         })
     }
 

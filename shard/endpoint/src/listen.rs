@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::net::sockopt;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use synapse_engine_context::error::Error;
+use synapse_wal_retry::{Failures, any_error, retry};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Semaphore;
 
@@ -22,7 +23,7 @@ const SPARE: usize = 64;
 const BACKLOG: u32 = 4096;
 /// A client whose machine has gone gives up its locks after about four times this.
 const KEEPALIVE: Duration = Duration::from_secs(15);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 pub(crate) fn start(endpoint: &Arc<Endpoint>) -> Result<(), Error> {
     let (config, max) = (endpoint.config(), clients_max(endpoint.config().max_clients.get()));
@@ -82,25 +83,24 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 async fn accept(endpoint: Arc<Endpoint>, listener: TcpListener, port: Access, room: Arc<Semaphore>, max: usize) {
-    while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
-        match listener.accept().await {
-            Ok((socket, address)) => {
-                // The login's state is large, and an idle client should not keep its memory.
-                let login = Box::pin(admit(Arc::clone(&endpoint), socket, address, port, max));
-                tokio::spawn(async move {
-                    let admitted = login.await;
-                    match admitted {
-                        Ok(Some(mut session)) => session.run().await,
-                        Ok(None) => {}
-                        Err(error) => tracing::debug!(%address, %error, "a client has left before it signed in"),
-                    }
-                    drop(permit);
-                });
+    let next = || {
+        retry(Failures::to("accept clients"), RETRY_DELAY, any_error, || {
+            listener.accept()
+        })
+    };
+    while let Ok(permit) = Arc::clone(&room).acquire_owned().await
+        && let Ok((socket, address)) = next().await
+    {
+        // The login's state is large, and an idle client should not keep its memory.
+        let login = Box::pin(admit(Arc::clone(&endpoint), socket, address, port, max));
+        tokio::spawn(async move {
+            let admitted = login.await;
+            match admitted {
+                Ok(Some(mut session)) => session.run().await,
+                Ok(None) => {}
+                Err(error) => tracing::debug!(%address, %error, "a client has left before it signed in"),
             }
-            Err(error) => {
-                tracing::warn!(%error, "the endpoint cannot accept clients");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
+            drop(permit);
+        });
     }
 }

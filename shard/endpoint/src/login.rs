@@ -13,18 +13,17 @@ use synapse_engine_context::config::endpoint::Auth;
 use synapse_engine_identity::CellName;
 use synapse_shard_control::{Answer, NodeRequest, Report, Role};
 use synapse_shard_relay::Problem;
-use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
-use synapse_wal_client::Duplex;
+use synapse_shard_relay::wire::{FromClient, FromServer, text};
+use synapse_wal_retry::poll;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::clients::{Client, Who};
 use crate::node_pools::Access;
 use crate::pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
-use crate::pool::{Error, read_message, write_all};
+use crate::pool::{Error, read_message, write_all, write_message};
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
-use crate::tls::Tls;
 use crate::user::User;
 use crate::{Endpoint, agent, console, lock, other_database, proxy};
 
@@ -36,9 +35,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 struct Login<'a> {
     endpoint: &'a Arc<Endpoint>,
-    socket: Box<dyn Duplex>,
-    tls: Option<Tls>,
-    certified: Option<String>,
+    arrival: Arrival,
     address: SocketAddr,
 }
 
@@ -71,20 +68,12 @@ pub(crate) async fn admit(
         });
         address = client?.unwrap_or(address);
     }
-    let Some(arrival) = timeout(LOGIN_MAX, arrive(&endpoint, socket)).await?? else {
+    let Some((arrival, startup)) = timeout(LOGIN_MAX, arrive(&endpoint, socket)).await?? else {
         return Ok(None);
     };
-    let Arrival {
-        socket,
-        tls,
-        certified,
-        startup,
-    } = arrival;
     let mut login = Login {
         endpoint: &endpoint,
-        socket,
-        tls,
-        certified,
+        arrival,
         address,
     };
     let attempt = startup.as_ref().ok().map(|startup| login.attempt(startup));
@@ -92,12 +81,8 @@ pub(crate) async fn admit(
         Ok(None) => Ok(None),
         Ok(Some((client, user, startup))) => {
             let mut key = Vec::new();
-            put(
-                &mut key,
-                FromServer::BackendKeyData,
-                &[&client.pid.to_be_bytes(), &client.secret.to_be_bytes()],
-            );
-            let mut session = Session::new(Arc::clone(&endpoint), login.socket, client, user, startup);
+            client.put_key(&mut key);
+            let mut session = Session::new(Arc::clone(&endpoint), login.arrival.socket, client, user, startup);
             write_all(&mut session.socket, &key).await.map(|()| Some(session))
         }
         Err(Error::Io(error)) => Err(error),
@@ -118,9 +103,7 @@ pub(crate) async fn admit(
 
 impl Login<'_> {
     async fn say(&mut self, tag: FromServer, parts: &[&[u8]]) -> io::Result<()> {
-        let mut message = Vec::new();
-        put(&mut message, tag, parts);
-        write_all(&mut self.socket, &message).await
+        write_message(&mut self.arrival.socket, tag, parts).await
     }
 
     /// The audit entry of this login, if it is refused.
@@ -160,7 +143,13 @@ impl Login<'_> {
             Admitted::Cluster(user) => Ok(Some((add()?, user, startup))),
             Admitted::OtherDatabase(key) => {
                 let client = add()?;
-                let ended = Box::pin(other_database::run(endpoint, &mut self.socket, &client, (startup, key))).await;
+                let ended = Box::pin(other_database::run(
+                    endpoint,
+                    &mut self.arrival.socket,
+                    &client,
+                    (startup, key),
+                ))
+                .await;
                 endpoint.clients.remove(&client);
                 ended.map(|()| None)
             }
@@ -170,7 +159,7 @@ impl Login<'_> {
     /// What the rules ask of this client, once it has shown all but a password.
     fn rule(&self, startup: &Startup) -> Result<Proof, Problem> {
         let (config, Startup { role, database, .. }) = (self.endpoint.config(), startup);
-        if config.require_tls && self.tls.is_none() {
+        if config.require_tls && self.arrival.tls.is_none() {
             return Err(Problem::new("28000", "the endpoint requires TLS").hint("Connect with sslmode=verify-full."));
         }
         let (address, hint) = (
@@ -184,7 +173,7 @@ impl Login<'_> {
                 );
                 Err(Problem::new("28000", what).hint(hint))
             }
-            Proof::Certificate | Proof::Both if self.certified.as_ref() != Some(role) => {
+            Proof::Certificate | Proof::Both if self.arrival.certified.as_ref() != Some(role) => {
                 let what = format!("certificate authentication failed for user \"{role}\"");
                 Err(Problem::new("28000", what)
                     .hint("Connect with sslcert and sslkey of a certificate whose common name is the role."))
@@ -197,7 +186,7 @@ impl Login<'_> {
         let (endpoint, name) = (self.endpoint, &startup.role);
         let (config, is_console) = (endpoint.config(), CONSOLE.contains(&startup.database.as_str()));
         let records = startup.settings.get("synapse.audit").is_some();
-        write_all(&mut self.socket, &startup.negotiation).await?;
+        write_all(&mut self.arrival.socket, &startup.negotiation).await?;
         let proof = self.rule(startup)?;
         // With this SQLSTATE, before the password, libpq goes on to its next host.
         let not_now = |why: &str| {
@@ -211,12 +200,13 @@ impl Login<'_> {
         if !cell.is_main() && !lock(&endpoint.cells).has(cell) {
             return Err(not_now(&format!("this endpoint knows no cell {cell}")).into());
         }
-        let found = timeout(
-            config.wait_timeout.min(config.failover_after * FAILOVER),
-            look_up(endpoint, startup.cell, name, (!is_console && !records).then_some(port)),
-        )
-        .await;
-        let (report, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
+        let look = || look_up(endpoint, startup.cell, name, (!is_console && !records).then_some(port));
+        let limit = config.wait_timeout.min(config.failover_after * FAILOVER);
+        let found = timeout(limit, poll("a node that takes logins", RETRY_DELAY, look)).await;
+        let (report, role) = found
+            .ok()
+            .flatten()
+            .ok_or_else(|| not_now("this endpoint reaches no node that can serve it"))?;
         let database = &report.database;
         let key = match config.auth {
             Auth::Trust => None,
@@ -245,8 +235,10 @@ impl Login<'_> {
         let client = self.attempt(startup);
         match (is_other, is_console, records) {
             (true, ..) => return Ok(Admitted::OtherDatabase(key)),
-            (false, true, _) => console::run(endpoint, &mut self.socket, (name, &role), client, database).await?,
-            (false, false, true) => agent::run(&endpoint.cluster.audit, &mut self.socket, client).await?,
+            (false, true, _) => {
+                console::run(endpoint, &mut self.arrival.socket, (name, &role), client, database).await?
+            }
+            (false, false, true) => agent::run(&endpoint.cluster.audit, &mut self.arrival.socket, client).await?,
             (false, false, false) => return Ok(Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key))),
         }
         Ok(Admitted::Console)
@@ -266,7 +258,7 @@ impl Login<'_> {
                 tracing::info!(role = name, why, "a role cannot sign in");
                 Secret::mock(&self.endpoint.seed, name)
             });
-        let end_point = self.tls.as_ref().and_then(|tls| tls.end_point.clone());
+        let end_point = self.arrival.tls.as_ref().and_then(|tls| tls.end_point.clone());
         let offer = if end_point.is_some() {
             format!("{BOUND}\0{MECHANISM}\0\0")
         } else {
@@ -275,7 +267,7 @@ impl Login<'_> {
         let failed = || Problem::new("28P01", format!("password authentication failed for user \"{name}\""));
         self.say(FromServer::Authentication, &[&[0, 0, 0, 10], offer.as_bytes()])
             .await?;
-        let (_, first) = read_message::<FromClient>(&mut self.socket).await?;
+        let (_, first) = read_message::<FromClient>(&mut self.arrival.socket).await?;
         let (mechanism, first) = text(&first);
         let [mechanism, first] = [mechanism, first.get(4..).unwrap_or_default()].map(String::from_utf8_lossy);
         let verifying = Verifying::new(secret, &mechanism, &first, end_point.as_deref()).ok_or_else(failed)?;
@@ -284,7 +276,7 @@ impl Login<'_> {
             &[&[0, 0, 0, 11], verifying.challenge.as_bytes()],
         )
         .await?;
-        let (_, last) = read_message::<FromClient>(&mut self.socket).await?;
+        let (_, last) = read_message::<FromClient>(&mut self.arrival.socket).await?;
         let (key, proof) = verifying.verify(&String::from_utf8_lossy(&last)).ok_or_else(failed)?;
         self.say(FromServer::Authentication, &[&[0, 0, 0, 12], proof.as_bytes()])
             .await?;
@@ -307,33 +299,26 @@ pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Resul
     }
 }
 
-/// The role and the node that has told of it, once `port` has a node. Nothing is cached, so a changed password counts at once.
+/// The role and the node that has told of it, if `port` has a node. Nothing is cached, so a changed password counts at once.
 /// All clients ask the same cell, so a role is the same for them. Only while that has no node does a client's own cell answer.
 async fn look_up(
     endpoint: &Endpoint,
     own: Option<CellName>,
     name: &str,
     port: Option<Access>,
-) -> (Arc<Report>, Option<Role>) {
-    loop {
-        let informant = {
-            let mut cells = lock(&endpoint.cells);
-            let (any, own_answers) = (cells.any, cells.is_main_away());
-            let is_ready = cells.paused || port.is_none_or(|port| cells.serves(own.unwrap_or(any), port));
-            let is_ready = is_ready || cells.of(any).hands_over();
-            let informant = cells.informant();
-            let informant = informant.or_else(|| cells.of(own.filter(|_| own_answers)?).informant());
-            informant.filter(|_| is_ready)
-        };
-        if let Some((contact, report)) = informant
-            && let Ok(Ok(Answer::Role(role))) = timeout(
-                endpoint.config().failover_after * 2,
-                contact.ask(NodeRequest::Role(name.to_owned())),
-            )
-            .await
-        {
-            return (report, role);
-        }
-        sleep(RETRY_DELAY).await;
-    }
+) -> Option<(Arc<Report>, Option<Role>)> {
+    let (contact, report) = {
+        let mut cells = lock(&endpoint.cells);
+        let (any, own_answers) = (cells.any, cells.is_main_away());
+        let is_ready = cells.paused || port.is_none_or(|port| cells.serves(own.unwrap_or(any), port));
+        let is_ready = is_ready || cells.of(any).hands_over();
+        let informant = cells.informant();
+        let informant = informant.or_else(|| cells.of(own.filter(|_| own_answers)?).informant());
+        informant.filter(|_| is_ready)?
+    };
+    let (limit, question) = (endpoint.config().failover_after * 2, NodeRequest::Role(name.to_owned()));
+    let Answer::Role(role) = contact.ask_within(limit, question).await? else {
+        return None;
+    };
+    Some((report, role))
 }

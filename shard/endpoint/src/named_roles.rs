@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_shard_control::{Answer, NodeRequest};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::{Endpoint, lock};
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A role that was found once is not asked for again.
 pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
     let mut found = BTreeSet::new();
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let (config, informant) = (endpoint.config(), lock(&endpoint.cells).informant());
         let Some((node, _)) = informant else { continue };
         found.retain(|name| config.roles.contains_key(name));
@@ -24,11 +24,11 @@ pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
             if found.contains(name) {
                 continue;
             }
-            match timeout(LOOK_EVERY, node.ask(NodeRequest::Role(name.clone()))).await {
-                Ok(Ok(Answer::Role(Some(_)))) => drop(found.insert(name.clone())),
-                Ok(Ok(Answer::Role(None))) => unknown.push(name.as_str()),
+            match node.ask_within(POLL_INTERVAL, NodeRequest::Role(name.clone())).await {
+                Some(Answer::Role(Some(_))) => drop(found.insert(name.clone())),
+                Some(Answer::Role(None)) => unknown.push(name.as_str()),
                 // The status has its own words for a node that does not answer.
-                Ok(_) | Err(_) => break,
+                Some(_) | None => break,
             }
         }
         let warning = (!unknown.is_empty()).then(|| {

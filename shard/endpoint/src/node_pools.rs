@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use synapse_engine_audit::Seal;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_shard_control::{GateState, Report};
+use synapse_shard_control::{Answer, GateState, NodeRequest, Report};
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
@@ -98,8 +98,22 @@ impl NodePools {
         changed || gate.is_none()
     }
 
-    /// Connections keep the defaults that they were opened with.
-    pub(crate) fn follow_defaults(&self, report: &Report) {
+    /// `None` if the node has failed to answer, or the gate is shut first.
+    pub(crate) async fn ask(&self, question: NodeRequest) -> Option<Answer> {
+        self.gone.run_until_cancelled(self.contact.ask(question)).await?.ok()
+    }
+
+    /// Follows what its node reports as the writer.
+    pub(crate) fn follow_writer(&self, report: &Report) {
+        self.reserves.store(report.reserves.0, Relaxed);
+        self.carries.store(report.carries.0, Relaxed);
+        self.proves_order.store(report.proves_order.0, Relaxed);
+        self.provisional.store(report.provisional, Relaxed);
+    }
+
+    /// Follows what any node reports. Connections keep the defaults that they were opened with.
+    pub(crate) fn follow_node(&self, report: &Report) {
+        self.has_peers.store(report.has_peers(), Relaxed);
         lock(&self.other_locale).clone_from(&report.other_locale.0);
         if *lock(&self.defaults) != report.defaults.0 {
             lock(&self.defaults).clone_from(&report.defaults.0);

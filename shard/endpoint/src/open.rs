@@ -30,14 +30,14 @@ pub(crate) struct Opener<'a> {
 }
 
 impl Opener<'_> {
-    /// The inner error is worth another attempt. `failure` says what it waits for.
+    /// `None` is worth another attempt. `failure` says why, or what it waits for.
     pub(crate) async fn open(
         &self,
         node_pools: &NodePools,
         access: Access,
         opening: Settings,
         (asked, failure): (Instant, &mut Option<String>),
-    ) -> Result<Result<Box<Server>, String>, Problem> {
+    ) -> Result<Option<Box<Server>>, Problem> {
         let (key, node) = (lock(&self.user.key).clone(), node_pools.origin.node);
         let before = failure.replace(format!("all of [endpoint] max-connections to {node} are in use"));
         let slot = self.endpoint.slot(node).await;
@@ -55,7 +55,8 @@ impl Opener<'_> {
         let signed_in =
             async { Server::sign_in(node_pools.contact.enter(Some(node_pools.gate.id)).await?, startup, key).await };
         let Some(opened) = node_pools.gone.run_until_cancelled(signed_in).await else {
-            return Ok(Err(format!("{node} has gone")));
+            *failure = Some(format!("{node} has gone"));
+            return Ok(None);
         };
         // What is wrong with one role says nothing about the node.
         let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
@@ -74,7 +75,7 @@ impl Opener<'_> {
                     .nodes
                     .entry(node)
                     .and_modify(|known| known.breaker = Breaker::default());
-                return Ok(Ok(server));
+                return Ok(Some(server));
             }
             Err(Error::Refused(problem)) if problem.code == "28P01" && asked.elapsed() < PASSWORD_MAX => {
                 problem.message
@@ -101,7 +102,8 @@ impl Opener<'_> {
             }
         };
         sleep(RETRY_DELAY).await;
-        Ok(Err(format!("{node}: {why}")))
+        *failure = Some(format!("{node}: {why}"));
+        Ok(None)
     }
 
     fn server_is_full(&self, node_pools: &NodePools, problem: &Problem, asked: Instant) {

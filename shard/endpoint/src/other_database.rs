@@ -1,15 +1,13 @@
 //! The server's other databases, like `postgres` for tools. A client gets a connection of its own to the writer's server.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromServer, put};
 use synapse_wal_client::Duplex;
-use tokio::io::{AsyncReadExt, copy_bidirectional};
+use tokio::io::copy_bidirectional;
 use tokio::time::{Instant, timeout};
 
 use crate::cells::Cells;
@@ -55,11 +53,8 @@ pub(crate) async fn run(
         pinned: true,
     });
     write_all(socket, &greeting(&node, &server, client, &startup.database)).await?;
-    let (request, waker) = (
-        server.cancel_request(),
-        poll_fn(|context| Poll::Ready(context.waker().clone())).await,
-    );
-    client.waker.get_or_init(|| waker);
+    let request = server.cancel_request();
+    client.attach().await;
     let has_moved = |cells: &mut Cells| {
         let writer = cells.of(cell).writing().map(|known| known.report.origin);
         (writer.is_some_and(|origin| origin != node.origin) || cells.is_leaving()).then_some(())
@@ -97,11 +92,7 @@ fn greeting(node: &NodePools, server: &Server, client: &Client, database: &str) 
             &[name.as_bytes(), b"\0", value, b"\0"],
         );
     }
-    put(
-        &mut out,
-        FromServer::BackendKeyData,
-        &[&client.pid.to_be_bytes(), &client.secret.to_be_bytes()],
-    );
+    client.put_key(&mut out);
     let node = node.origin.node;
     let notice = Problem::new(
         "00000",
@@ -115,22 +106,9 @@ fn greeting(node: &NodePools, server: &Server, client: &Client, database: &str) 
 
 /// Carries out cancel requests, and returns when the client is killed.
 async fn obey(node: &NodePools, client: &Client, request: &[u8]) {
-    let is_killed = || client.killed.load(Ordering::Relaxed);
-    while !is_killed() {
-        poll_fn(|_| {
-            if client.wants_cancel() || is_killed() {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        })
-        .await;
-        let cancelled = timeout(CANCEL_MAX, async {
-            let mut socket = node.contact.enter(None).await?;
-            write_all(&mut socket, request).await?;
-            socket.read(&mut [0]).await
-        });
-        let cancelled = cancelled.await;
+    while !client.killed.load(Ordering::Relaxed) {
+        client.interruption().await;
+        let cancelled = timeout(CANCEL_MAX, node.contact.cancel(request)).await;
         tracing::debug!(?cancelled, "passed a cancel request on");
         client.cancel_done();
     }

@@ -26,9 +26,9 @@ impl Plan {
     }
 
     /// The plan for the next transaction of a client.
-    pub(crate) fn of(endpoint: &Endpoint, client: &Client, pooling: Pooling, relay: &mut Relay) -> Self {
+    pub(crate) fn of(endpoint: &Endpoint, client: &Client, relay: &mut Relay) -> Self {
         let needs_writer = relay.transaction.reads_on_writer;
-        let may_use_replica = endpoint.config().split && pooling != Pooling::Session && !needs_writer;
+        let may_use_replica = endpoint.config().split && relay.pooling != Pooling::Session && !needs_writer;
         match client.who.port {
             Access::Write if may_use_replica && endpoint.with_cache(|cache| relay.choose_replica(cache)) => Plan::Read,
             Access::Write => Plan::Write,

@@ -9,5 +9,5 @@ pub(crate) mod scram;
 mod server;
 
 pub(crate) use cap::{Cap, Slot};
-pub(crate) use permits::{Permit, Pool};
-pub(crate) use server::{CANCEL_REQUEST, Error, Server, read_message, write_all};
+pub(crate) use permits::{Permit, Pool, close_longest_idle};
+pub(crate) use server::{CANCEL_REQUEST, Error, Server, read_message, write_all, write_message};

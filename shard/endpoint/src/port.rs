@@ -5,14 +5,16 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use derive_more::Deref;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
 use synapse_shard_control::{Answer, NodeRequest, WriterRequest};
 use synapse_shard_coordinator::{
     Cells, Connection, Counted, Dispatcher, Freshness, Host, Limits, Lost, Node, Plans, WriterAnswer,
 };
-use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings};
+use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings, cancelled};
 use synapse_shard_socket::now;
+use synapse_wal_retry::Schedule;
 use tokio::io::empty;
 use tokio::time::{Instant, sleep};
 
@@ -41,20 +43,11 @@ pub(crate) struct Services {
 }
 
 /// A node, with the pools of one opening of its gate.
-#[derive(Clone)]
+#[derive(Clone, Deref)]
 pub(crate) struct Gate(pub(crate) Arc<NodePools>);
-
-impl std::ops::Deref for Gate {
-    type Target = Arc<NodePools>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
 
 impl Cells for Session {
     type Connection = Checkout;
-    type Node = Gate;
     type Host = Services;
 
     fn session(&mut self) -> (&mut Relay, &mut Dispatcher) {
@@ -143,10 +136,11 @@ impl Host for Services {
     }
 
     fn limits(&self) -> Limits {
+        let config = self.endpoint.config();
         Limits {
-            wait: self.endpoint.config().wait_timeout,
+            wait: config.wait_timeout,
             query: self.query_timeout,
-            gather_bytes: self.endpoint.gather_limit(),
+            gather_bytes: usize::try_from(config.gather_limit.0).unwrap_or(usize::MAX),
         }
     }
 
@@ -183,10 +177,9 @@ impl Host for Services {
 
     async fn may_wait_in_circle(&self, cell: CellName) {
         let is_full = async {
-            sleep(PLACE_MAX).await;
-            while !matches!(lock(&self.client.activity).0, Activity::Waiting(Some(_))) {
-                sleep(PLACE_MAX).await;
-            }
+            let waits_for_place = || matches!(lock(&self.client.activity).0, Activity::Waiting(Some(_)));
+            let mut schedule = Schedule::every(PLACE_MAX);
+            while schedule.wait().await && !waits_for_place() {}
         };
         let hands_over = async {
             sleep(HANDOVER_MAX).await;
@@ -205,7 +198,7 @@ impl Host for Services {
     }
 
     fn interruption(&self) -> Option<Problem> {
-        interrupted(&self.client)
+        self.client.is_interrupted().then(cancelled)
     }
 
     fn cancel_done(&self) {
@@ -268,12 +261,8 @@ impl Connection for Checkout {
     }
 
     fn close(&mut self) {
-        (self.server.socket, self.is_closed) = (Box::new(empty()), true);
+        self.server.socket = Box::new(empty());
         self.server.backend.abandon();
-    }
-
-    fn is_closed(&self) -> bool {
-        self.is_closed
     }
 
     fn give_back(self) {
@@ -287,8 +276,7 @@ impl Node for Gate {
     }
 
     async fn ask(&self, request: WriterRequest) -> Option<WriterAnswer> {
-        let asked = self.contact.ask(NodeRequest::Part(request));
-        match self.gone.run_until_cancelled(asked).await?.ok()? {
+        match self.0.ask(NodeRequest::Part(request)).await? {
             Answer::Whether(whether) => Some(WriterAnswer::Whether(whether)),
             Answer::Stream(stream) => Some(WriterAnswer::Stream(stream)),
             Answer::Refused(why) => Some(WriterAnswer::Refused(why)),
@@ -324,10 +312,4 @@ impl Node for Gate {
     fn other_locale(&self) -> Option<String> {
         lock(&self.other_locale).clone()
     }
-}
-
-/// The error of a client that has cancelled its statement, or whose session is to end.
-pub(crate) fn interrupted(client: &Client) -> Option<Problem> {
-    let is_over = client.wants_cancel() || client.killed.load(Relaxed);
-    is_over.then(|| Problem::new("57014", "canceling statement due to user request"))
 }

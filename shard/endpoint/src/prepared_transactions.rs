@@ -9,6 +9,8 @@ use crate::node_pools::NodePools;
 use crate::{Endpoint, lock};
 
 /// The nodes besides the one of a server connection.
+#[derive(derive_more::Debug)]
+#[debug("the nodes besides {besides}")]
 pub(crate) struct OtherNodes {
     endpoint: Weak<Endpoint>,
     cell: CellName,
@@ -24,12 +26,6 @@ impl OtherNodes {
             cell,
             besides,
         })
-    }
-}
-
-impl std::fmt::Debug for OtherNodes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the nodes besides {}", self.besides)
     }
 }
 

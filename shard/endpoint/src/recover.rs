@@ -8,14 +8,14 @@ use futures_util::stream::FuturesUnordered;
 use synapse_engine_identity::{CellName, TxnId};
 use synapse_shard_control::{Answer, Doubt, NodeRequest, Outcome};
 use synapse_shard_relay::{CommitId, Loss, Problem};
+use synapse_wal_retry::poll;
 use synapse_wal_types::Lsn;
-use tokio::io::{AsyncReadExt, empty};
+use tokio::io::empty;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cells::Cells;
 use crate::clients::{Activity, CANCEL_MAX};
 use crate::node_pools::NodePools;
-use crate::pool::write_all;
 use crate::session::{Checkout, Over, Session};
 use crate::{Endpoint, lock};
 
@@ -31,14 +31,10 @@ enum Resolved {
 }
 
 impl Checkout {
-    /// Returns whether the server has got the request. It closes the request's connection after it has signalled its process.
+    /// Returns whether the server has got the request.
     pub(crate) async fn send_cancel_request(&mut self) -> bool {
         let (request, node_pools) = (self.server.cancel_request(), &self.node_pools);
-        let cancelled = async {
-            let mut socket = node_pools.contact.enter(None).await?;
-            write_all(&mut socket, &request).await?;
-            socket.read(&mut [0]).await
-        };
+        let cancelled = node_pools.contact.cancel(&request);
         let cancelled = timeout(CANCEL_MAX, node_pools.gone.run_until_cancelled(cancelled));
         matches!(cancelled.await, Ok(Some(Ok(_))))
     }
@@ -170,31 +166,26 @@ impl Endpoint {
             term: provisional.then_some(node_pools.epoch),
         };
         let (patience, node) = (self.config().wait_timeout, node_pools.origin.node);
-        match timeout(patience, self.resolve(doubt, node_pools)).await {
-            Ok(Resolved::Aborted) => Ok(None),
-            Ok(Resolved::Committed) => {
+        match timeout(patience, self.resolve(doubt, node_pools)).await.ok().flatten() {
+            Some(Resolved::Aborted) => Ok(None),
+            Some(Resolved::Committed) => {
                 self.metrics.committed.add(1);
                 Ok(Some(None))
             }
-            Ok(Resolved::CommittedLate) => {
+            Some(Resolved::CommittedLate) => {
                 self.metrics.late.add(1);
                 let warning = Problem::new("01000", format!("the transaction has committed on {node}, and may have reached the new writer late"));
                 Ok(Some(Some(warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands."))))
             }
-            Err(_) => Err(self.unknown(node_pools, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum."))),
+            None => Err(self.unknown(node_pools, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum."))),
         }
     }
 
     /// Whether only one connection has failed. If not, this waits a moment for the node to say so: the pool's others are dead too.
     async fn lives(&self, node_pools: &NodePools) -> bool {
         let asked = async {
-            let lives = matches!(
-                node_pools
-                    .contact
-                    .ask(NodeRequest::Lives(node_pools.gate.server_run))
-                    .await,
-                Ok(Answer::Whether(true))
-            );
+            let question = NodeRequest::Lives(node_pools.gate.server_run);
+            let lives = matches!(node_pools.contact.ask(question).await, Ok(Answer::Whether(true)));
             if !lives {
                 sleep(5 * OUTCOME_POLL_INTERVAL).await;
             }
@@ -203,9 +194,9 @@ impl Endpoint {
         node_pools.gone.run_until_cancelled(asked).await == Some(true)
     }
 
-    async fn resolve(&self, doubt: Doubt, &NodePools { cell, epoch, .. }: &NodePools) -> Resolved {
+    async fn resolve(&self, doubt: Doubt, &NodePools { cell, epoch, .. }: &NodePools) -> Option<Resolved> {
         let Some(lsn) = self.outcome(cell, doubt).await else {
-            return Resolved::Aborted;
+            return Some(Resolved::Aborted);
         };
         let txn = TxnId {
             origin: doubt.origin,
@@ -234,16 +225,14 @@ impl Endpoint {
             (is_held && writer.applied.covers(txn))
                 .then(|| (resolved, is_its_server.then(|| Arc::clone(&writing.contact))))
         };
-        loop {
+        poll("a commit to show on the writer", OUTCOME_POLL_INTERVAL, || async {
+            let (resolved, origin) = self.watch(is_safe).await;
+            let Some(origin) = origin else { return Some(resolved) };
             // Its process may still wait for the quorum there. Peers have it then, and the writer does not show it yet.
-            match self.watch(is_safe).await {
-                (resolved, None) => return resolved,
-                (resolved, Some(origin)) => match origin.ask(NodeRequest::Outcome(doubt)).await {
-                    Ok(Answer::Outcome(Outcome::Committed(_))) => return resolved,
-                    Ok(_) | Err(_) => sleep(OUTCOME_POLL_INTERVAL).await,
-                },
-            }
-        }
+            let answer = origin.ask(NodeRequest::Outcome(doubt)).await;
+            matches!(answer, Ok(Answer::Outcome(Outcome::Committed(_)))).then_some(resolved)
+        })
+        .await
     }
 
     /// Asks every node again and again. One that is frozen holds up no other.

@@ -8,7 +8,7 @@ use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_context::config::reload::Reloaded;
 use synapse_engine_identity::NodeId;
 
-use crate::pool::{Cap, Slot};
+use crate::pool::{Cap, Slot, close_longest_idle};
 use crate::tls::Tls;
 use crate::{Endpoint, lock};
 
@@ -92,13 +92,8 @@ impl Endpoint {
         };
         let evict = || {
             let all_pools = lock(&self.cells).all_pools();
-            let pools = all_pools
-                .iter()
-                .filter(|node_pools| node_pools.origin.node == node)
-                .flat_map(|node_pools| node_pools.pools());
-            let idle = pools.filter_map(|(_, pool)| Some((pool.idle_since()?, pool)));
-            idle.min_by_key(|(since, _)| *since)
-                .inspect(|(_, pool)| pool.close_oldest());
+            let of_node = all_pools.iter().filter(|node_pools| node_pools.origin.node == node);
+            close_longest_idle(of_node.flat_map(|node_pools| node_pools.pools().into_values()));
         };
         Some(cap.slot(evict).await)
     }

@@ -73,8 +73,7 @@ impl Routing {
         }
         endpoint.metrics.rerouted.add(1);
         if self.dispatcher.is_misrouted(relay) {
-            let asked = node_pools.contact.ask(NodeRequest::Placement);
-            let is_current = matches!(node_pools.gone.run_until_cancelled(asked).await, Some(Ok(_)));
+            let is_current = node_pools.ask(NodeRequest::Placement).await.is_some();
             // Nothing says whether a retry will help, so there is only one.
             if !is_current {
                 relay.forbid_repeat();

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::{Pool as PoolMode, Quorum};
@@ -42,7 +41,6 @@ pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) user: Arc<User>,
     pub(crate) relay: Relay,
-    pub(crate) pooling: Pooling,
     /// The startup message of its server connections.
     pub(crate) opening: Settings,
     /// The settings that it has connected with, until it is greeted.
@@ -76,8 +74,6 @@ pub(crate) struct Checkout {
     pub(crate) access: Access,
     /// The version of its cell's placement by which it was chosen.
     pub(crate) routed_by: Option<Version>,
-    /// Whether the endpoint has closed it.
-    pub(crate) is_closed: bool,
 }
 
 /// The session is over when its output is sent.
@@ -147,7 +143,6 @@ impl Session {
             client,
             user,
             relay,
-            pooling,
             opening,
             ungreeted,
             next,
@@ -160,8 +155,7 @@ impl Session {
     }
 
     pub(crate) async fn run(&mut self) {
-        let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-        self.client.waker.get_or_init(|| waker);
+        self.client.attach().await;
         while self.transaction().await.is_ok() {}
         self.coordinator = Coordinator::default();
         let said = Box::pin(timeout(GOODBYE_MAX, self.say_goodbye())).await;
@@ -217,7 +211,7 @@ impl Session {
                 Event::Step(Step::Idle) => {
                     let now = now();
                     self.ended(&checkout, now - began);
-                    let is_lent = self.pooling != Pooling::Session || checkout.permit.is_for_login();
+                    let is_lent = self.relay.pooling != Pooling::Session || checkout.permit.is_for_login();
                     if is_lent && !checkout.server.backend.is_pinned() {
                         checkout.permit.give_back(checkout.server, now);
                         self.is(Activity::Idle, now);
@@ -397,7 +391,6 @@ impl Checkout {
             node_pools: Gate(node_pools),
             access,
             routed_by: None,
-            is_closed: false,
         }
     }
 

@@ -7,6 +7,7 @@ use synapse_shard_control::{NodeRequest, Signal};
 use tokio::time::timeout;
 
 use crate::contact::Contact;
+use crate::pool::close_longest_idle;
 use crate::{Endpoint, lock};
 
 /// How long a cancel request waits for another endpoint. None answers for a client that has left.
@@ -56,10 +57,7 @@ impl Endpoint {
             Signal::Full(role) => {
                 let pools = all_pools.flat_map(|node_pools| node_pools.pools());
                 let pools = pools.filter(|((_, of), _)| role.as_deref().is_none_or(|role| role == &**of));
-                let idle = pools.filter_map(|(_, pool)| Some((pool.idle_since()?, pool)));
-                if let Some((_, pool)) = idle.min_by_key(|(since, _)| *since) {
-                    pool.close_oldest();
-                }
+                close_longest_idle(pools.map(|(_, pool)| pool));
             }
         }
     }

@@ -41,7 +41,6 @@ pub(crate) struct Arrival {
     pub(crate) tls: Option<Tls>,
     /// The common name of its certificate.
     pub(crate) certified: Option<String>,
-    pub(crate) startup: Result<Startup, Problem>,
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +58,10 @@ pub(crate) struct Startup {
 }
 
 /// Nothing is read ahead, so no clear text can slip into the encrypted session (CVE-2021-23214). `None` after a cancel request.
-pub(crate) async fn arrive(endpoint: &Endpoint, socket: TcpStream) -> io::Result<Option<Arrival>> {
+pub(crate) async fn arrive(
+    endpoint: &Endpoint,
+    socket: TcpStream,
+) -> io::Result<Option<(Arrival, Result<Startup, Problem>)>> {
     let (mut offered, mut tls, mut first) = (lock(&endpoint.tls).clone(), None, [0]);
     socket.peek(&mut first).await?;
     let mut certified = None;
@@ -90,12 +92,8 @@ pub(crate) async fn arrive(endpoint: &Endpoint, socket: TcpStream) -> io::Result
                 return tokio::io::AsyncWriteExt::shutdown(&mut socket).await.map(|()| None);
             }
             _ => {
-                return Ok(Some(Arrival {
-                    socket,
-                    tls,
-                    certified,
-                    startup: Startup::parse(code, &body),
-                }));
+                let arrival = Arrival { socket, tls, certified };
+                return Ok(Some((arrival, Startup::parse(code, &body))));
             }
         }
     }

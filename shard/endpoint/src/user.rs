@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use synapse_engine_identity::Origin;
 use synapse_shard_control::{Answer, NodeRequest, Role};
 use synapse_shard_relay::{Problem, Settings};
-use tokio::time::timeout;
 
 use crate::login::permitted;
 use crate::pool::scram::{Key, Secret};
@@ -34,8 +33,8 @@ impl User {
     /// After a server has refused a session: how the role has changed since that signed in, if it has.
     pub(crate) async fn change(&self, endpoint: &Endpoint, name: &str) -> Option<Problem> {
         let (contact, report) = lock(&endpoint.cells).informant()?;
-        let asked = contact.ask(NodeRequest::Role(name.to_owned()));
-        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config().failover_after, asked).await else {
+        let question = NodeRequest::Role(name.to_owned());
+        let Answer::Role(role) = contact.ask_within(endpoint.config().failover_after, question).await? else {
             return None;
         };
         let secret = match permitted(name, role, &report.database) {

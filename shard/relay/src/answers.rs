@@ -1,6 +1,6 @@
 //! From the server to the client.
 
-use crate::backend::{Answer, Expected};
+use crate::backend::Answer;
 use crate::commit::Commit;
 use crate::loss::{REPEATS_MAX, rolled_back};
 use crate::output::HELD_BYTES_MAX;
@@ -122,10 +122,7 @@ impl Binding<'_> {
     fn dispatch(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
         let Response { tag, body } = message;
         match (tag, self.front()) {
-            (FromServer::ParameterStatus, _) => {
-                let (name, value) = text(body);
-                self.backend.reported.set(&String::from_utf8_lossy(name), text(value).0);
-            }
+            (FromServer::ParameterStatus, _) => self.backend.reported.hear(body),
             (FromServer::Notification, _) => self.relay.output.push(tag, body),
             (FromServer::Error, _) if message.field(Field::Severity) != b"ERROR" => {
                 self.relay.step = Some(self.after_fatal(message))
@@ -295,20 +292,14 @@ impl Binding<'_> {
         }
         let Binding { relay, backend } = self;
         let cause = relay.exchange.cancelled_for.take();
-        match backend.expected.front() {
+        match backend.expected.front().map(|expected| &expected.answer) {
             Some(_) if let Some(problem) = cause.filter(|_| message.field(Field::Code) == b"57014") => {
-                relay.output.push(FromServer::Error, &problem.body("ERROR"));
+                relay.output.error(&problem)
             }
-            Some(Expected {
-                answer: Answer::Refusal(problem),
-                ..
-            }) => relay.output.push(FromServer::Error, &problem.body("ERROR")),
+            Some(Answer::Refusal(problem)) => relay.output.error(problem),
             // A nested block rolls back to its savepoint, and its driver reports that error in place of the first.
             Some(_) if relay.transaction.from == Status::Failed && message.field(Field::Code) == b"3B001" => {
-                relay.output.push(
-                    FromServer::Error,
-                    &rolled_back("Its savepoints were lost with it.").body("ERROR"),
-                );
+                relay.output.error(&rolled_back("Its savepoints were lost with it."));
             }
             Some(_) | None => {
                 let is_unprepared =
@@ -316,13 +307,11 @@ impl Binding<'_> {
                 let other_nodes = backend.other_nodes.as_ref().filter(|_| is_unprepared);
                 match other_nodes.and_then(|nodes| nodes.find(&String::from_utf8_lossy(message.field(Field::Message))))
                 {
-                    Some(problem) => relay.output.push(FromServer::Error, &problem.body("ERROR")),
+                    Some(problem) => relay.output.error(&problem),
                     None if relay.draws > 0 && lacks_last_value(message) => {
                         let hint =
                             "The pool has given this session another connection. Use RETURNING, or one transaction.";
-                        relay
-                            .output
-                            .push(FromServer::Error, &Problem::of(message).hint(hint).body("ERROR"));
+                        relay.output.error(&Problem::of(message).hint(hint));
                     }
                     None => relay.output.push(FromServer::Error, message.body),
                 }

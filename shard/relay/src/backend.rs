@@ -69,6 +69,8 @@ pub struct Backend {
     pub(crate) has_run_opaque_code: bool,
     pub(crate) pin: Pin,
     pub(crate) migration: Migration,
+    /// Whether [`Backend::abandon`] was called.
+    pub is_abandoned: bool,
 }
 
 /// Migration tools take an advisory lock, and then change the schema.
@@ -253,10 +255,13 @@ impl Backend {
 
     pub(crate) fn internal_query(&mut self, internal_query: InternalQuery, sql: &str) {
         put(&mut self.outgoing, FromClient::Query, &[sql.as_bytes(), b"\0"]);
-        self.expected.push_back(Expected {
-            answer: Answer::InternalQuery(internal_query),
-            mark: usize::MAX,
-        });
+        self.expect(Answer::InternalQuery(internal_query));
         self.has_unnamed = false;
+    }
+
+    /// The server owes this answer to a message of ours, whose failure takes none of the client's names back.
+    pub(crate) fn expect(&mut self, answer: Answer) {
+        let mark = usize::MAX;
+        self.expected.push_back(Expected { answer, mark });
     }
 }

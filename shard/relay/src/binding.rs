@@ -3,7 +3,7 @@
 use crate::backend::{Answer, Expected, InternalQuery, Pin};
 use crate::loss::REPEATS_MAX;
 use crate::state::{Outcome, Phase, Status};
-use crate::wire::{FromClient, FromServer, put};
+use crate::wire::{FromClient, put};
 use crate::{Backend, Pooling, Problem, Relay, Step, inspect, sequences};
 
 /// A session while it has a server connection.
@@ -58,7 +58,7 @@ impl Binding<'_> {
 
     /// The client gets this error in the place of the one that the server has just sent.
     pub fn fail_with(&mut self, problem: &Problem) {
-        self.relay.output.push(FromServer::Error, &problem.body("ERROR"));
+        self.relay.output.error(problem);
         self.skip_to_sync();
     }
 
@@ -102,10 +102,7 @@ impl Binding<'_> {
         {
             sequences::disown(self);
         }
-        self.backend.expected.push_back(Expected {
-            answer: Answer::InternalQuery(InternalQuery::Leave),
-            mark: usize::MAX,
-        });
+        self.backend.expect(Answer::InternalQuery(InternalQuery::Leave));
         self.begin_elsewhere();
     }
 

@@ -7,7 +7,6 @@ use synapse_shard_classify::SessionEffect;
 
 use crate::backend::InternalQuery;
 use crate::settings::{ROLES, literal};
-use crate::wire::FromServer;
 use crate::{Binding, Problem, Relay, Sent, Settings};
 
 /// Drivers send these by themselves. Connections for each mix of them would split most pools.
@@ -57,7 +56,7 @@ pub(crate) fn may_reset(binding: &mut Binding<'_>, setting: Option<&str>) -> Sen
     .detail("The session cannot change its server connection now.")
     .hint("Connect with options='-c synapse.pool=session'.");
     if !std::mem::replace(&mut binding.relay.defaults.has_warned, true) {
-        binding.relay.output.push(FromServer::Notice, &problem.body("WARNING"));
+        binding.relay.warn(&problem);
     }
     Ok(())
 }

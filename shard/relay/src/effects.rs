@@ -6,8 +6,7 @@ use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::sequences::LastValues;
 use crate::settings::ROLES;
 use crate::settle::Change;
-use crate::state::{Outcome, QuorumWait, Status};
-use crate::wire::FromServer;
+use crate::state::{Outcome, QuorumWait};
 use crate::{
     Binding, Problem, Sent, Settings, Stalled, defaults, handover, inspect, one_node, sequences, statements, vouch,
 };
@@ -68,10 +67,7 @@ pub fn completed(binding: &mut Binding<'_>, tag: &[u8]) {
         b"COMMIT" | b"SAVEPOINT" | b"PREPARE TRANSACTION" => relay.exchange.outcome = Outcome::PartKept,
         b"LISTEN" if backend.is_reader() => {
             let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
-            relay.output.push(
-                FromServer::Notice,
-                &problem.hint("Listen on the writer port.").body("WARNING"),
-            );
+            relay.warn(&problem.hint("Listen on the writer port."));
         }
         b"ROLLBACK" => relay.transaction.undone = true,
         b"SET" | b"RESET" | b"LOAD" if session_effects.contains(&SessionEffect::Unparsed) => backend.pin = Pin::Lasting,
@@ -100,7 +96,7 @@ pub fn completed(binding: &mut Binding<'_>, tag: &[u8]) {
 /// `VACUUM FULL` commits with `pg_class` locked. If it waited for a quorum, capture would wait for the lock, for ever.
 pub(crate) fn begin_maintenance(binding: &mut Binding<'_>) -> Sent {
     let exchange = &binding.relay.exchange;
-    if exchange.quorum == QuorumWait::Off || exchange.block != Status::Idle || exchange.last.is_some() {
+    if exchange.quorum == QuorumWait::Off || !exchange.is_outside_transaction() {
         return Ok(());
     }
     binding.drain()?;
@@ -114,13 +110,8 @@ pub(crate) fn begin_maintenance(binding: &mut Binding<'_>) -> Sent {
 pub(crate) fn end_maintenance(binding: &mut Binding<'_>) {
     if binding.relay.exchange.quorum == QuorumWait::Off {
         binding.relay.exchange.quorum = QuorumWait::Usual;
-        let own = Settings::from_iter(
-            binding
-                .relay
-                .settings
-                .iter()
-                .filter(|(name, _)| *name == "synchronous_commit"),
-        );
+        let name = "synchronous_commit";
+        let own = Settings::from_iter(binding.relay.settings.get(name).map(|value| (name, value)));
         binding.backend.internal_query(
             InternalQuery::Restore,
             &format!("RESET synchronous_commit; {}", own.calls()),

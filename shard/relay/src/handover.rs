@@ -71,7 +71,7 @@ pub fn release_unread(binding: &mut Binding<'_>) -> bool {
     if binding.backend.inspection.take().is_some() {
         binding.backend.last_client = u64::MAX;
     }
-    !binding.backend.is_pinned() && binding.relay.pooling != Pooling::Session
+    !binding.backend.is_pinned() && !binding.backend.is_abandoned && binding.relay.pooling != Pooling::Session
 }
 
 /// Begins a client's first turn on a connection that was opened with its parameters. What the `login` event triggers have

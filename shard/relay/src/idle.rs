@@ -51,15 +51,8 @@ impl Relay {
     /// Answers a lone `Parse` of `BEGIN`. pgbench waits for that in a thread whose other clients may hold the whole pool.
     fn prepares_begin(&mut self, cache: &mut Cache) -> bool {
         let next = |at| Request::all(&self.input[self.cursor..]).nth(at);
-        let (
-            Some(parse),
-            Some(
-                sync @ Request {
-                    tag: FromClient::Sync, ..
-                },
-            ),
-        ) = (next(0), next(1))
-        else {
+        let sync = next(1).filter(|message| message.tag == FromClient::Sync);
+        let (Some(parse), Some(sync)) = (next(0), sync) else {
             return false;
         };
         let (name, definition) = text(parse.body);
@@ -126,12 +119,7 @@ impl Relay {
     /// If the next message is only `BEGIN`, the client gets its command tag.
     fn complete_lone_begin(&mut self, cache: &mut Cache) -> bool {
         let first = Request::first(&self.input[self.cursor..]);
-        let Some(
-            query @ Request {
-                tag: FromClient::Query, ..
-            },
-        ) = first
-        else {
+        let Some(query) = first.filter(|message| message.tag == FromClient::Query) else {
             return false;
         };
         let sql = text(query.body).0.trim_ascii();
@@ -170,7 +158,7 @@ impl Relay {
         if self.status == Status::InBlock && self.complete_lone_begin(cache) {
             self.finish(Status::InBlock);
         }
-        self.fail(Problem::new("57014", "canceling statement due to user request"));
+        self.fail(cancelled());
         true
     }
 
@@ -198,6 +186,12 @@ impl Relay {
         next.is_followed = messages.next().is_some();
         next
     }
+}
+
+/// The error of a statement that its client has cancelled.
+#[must_use]
+pub fn cancelled() -> Problem {
+    Problem::new("57014", "canceling statement due to user request")
 }
 
 fn sets(effect: &SessionEffect) -> bool {

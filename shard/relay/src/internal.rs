@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::backend::{Answer, Expected};
+use crate::backend::Answer;
 use crate::bound::Bound;
 use crate::memory::Room;
 use crate::own::OWN;
@@ -96,10 +96,7 @@ impl Backend {
             true => put(&mut self.outgoing, FromClient::Sync, &[]),
             false => put(&mut self.outgoing, FromClient::Query, &[sql.as_bytes(), b"\0"]),
         }
-        self.expected.push_back(Expected {
-            answer: Answer::Ready,
-            mark: usize::MAX,
-        });
+        self.expect(Answer::Ready);
         (self.has_unnamed, self.flushed) = (false, false);
     }
 
@@ -129,10 +126,7 @@ impl Backend {
         for message in Response::all(&partial) {
             used += message.size();
             match (message.tag, message.field(Field::Routine)) {
-                (FromServer::ParameterStatus, _) => {
-                    let (name, value) = text(message.body);
-                    self.reported.set(&String::from_utf8_lossy(name), text(value).0);
-                }
+                (FromServer::ParameterStatus, _) => self.reported.hear(message.body),
                 (FromServer::Error, _) if message.field(Field::Severity) == b"ERROR" => {
                     let position = String::from_utf8_lossy(message.field(Field::Position));
                     let position = if exchange.has_clients_text { &*position } else { "" };
@@ -168,6 +162,7 @@ impl Backend {
     /// The connection is closed, and will give no answer.
     pub fn abandon(&mut self) {
         (self.expected, self.partial, self.passing) = Default::default();
+        self.is_abandoned = true;
     }
 }
 

@@ -64,6 +64,7 @@ pub use binding::{Binding, Sent, Stalled};
 pub use bound::{Arguments, Bound, Results};
 pub use commit::CommitId;
 pub use driver::{Direct, Driver};
+pub use idle::cancelled;
 pub use internal::{InternalExchange, Keep, Row};
 pub use loss::{DIVERGED, Loss, rolled_back};
 pub use memory::Room;

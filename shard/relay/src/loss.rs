@@ -191,7 +191,7 @@ impl Relay {
     /// The commit that was in doubt has happened. The client gets the answers that were lost.
     pub fn committed(&mut self, warning: Option<&Problem>) {
         if let Some(warning) = warning {
-            self.output.push(FromServer::Notice, &warning.body("WARNING"));
+            self.warn(warning);
         }
         let exchange = self.end_exchange();
         if let Some(tag) = exchange.owed {
@@ -231,7 +231,7 @@ impl Relay {
     }
 
     fn skip(&mut self, problem: &Problem) {
-        self.output.push(FromServer::Error, &problem.body("ERROR"));
+        self.output.error(problem);
         self.output.finish();
         self.end_exchange();
         self.exchange.phase = Phase::Skipping;
@@ -258,14 +258,10 @@ impl Relay {
                 if let (FromClient::Close, [STATEMENT, name @ .., 0]) = (tag, message.body) {
                     self.names.set(name, None);
                 }
-                self.output.push(
-                    if tag == FromClient::Close {
-                        FromServer::CloseComplete
-                    } else {
-                        FromServer::ReadyForQuery
-                    },
-                    if tag == FromClient::Close { b"" } else { b"T" },
-                );
+                match tag {
+                    FromClient::Close => self.output.push(FromServer::CloseComplete, b""),
+                    _ => self.output.push(FromServer::ReadyForQuery, b"T"),
+                }
                 self.cursor += size;
                 return self.begin_record(Status::Failed);
             }

@@ -3,7 +3,7 @@
 use crate::backend::InternalQuery;
 use crate::commit::Commit;
 use crate::state::Status;
-use crate::wire::{FromServer, Response};
+use crate::wire::Response;
 use crate::{Binding, Problem, Sent, Stalled};
 
 /// Whether the server compares the roles for a transaction (`engine/setup/sql/ddl/roles.sql`).
@@ -39,7 +39,7 @@ pub(crate) fn watch_roles(binding: &mut Binding<'_>) -> Sent {
         RoleWatch::Since(_) | RoleWatch::Off => {}
     }
     // A statement that commits by itself must be the first of its transaction.
-    if exchange.block == Status::Idle && exchange.last.is_none() {
+    if exchange.is_outside_transaction() {
         binding.drain()?;
         binding
             .backend
@@ -65,10 +65,10 @@ pub fn tell_sequences(binding: &Binding<'_>) -> Option<String> {
 
 /// The transaction is over. If it has committed by itself, its changes follow in another one, before the client is told.
 pub(crate) fn tell_after_commit(binding: &mut Binding<'_>) {
-    if matches!(binding.relay.transaction.roles, RoleWatch::Since(_)) {
+    if let Some(sql) = tell_roles(binding) {
         binding
             .backend
-            .internal_query(InternalQuery::Tell, &in_own_transaction(&follow_roles(false)));
+            .internal_query(InternalQuery::Tell, &in_own_transaction(&sql));
     }
     let transaction = &binding.relay.transaction;
     // A sequence that it has created or restarted is visible only now.
@@ -82,18 +82,16 @@ pub(crate) fn tell_after_commit(binding: &mut Binding<'_>) {
 }
 
 pub(crate) fn not_told(binding: &mut Binding<'_>, error: Response<'_>) {
-    let severity = if binding.relay.exchange.outcome.has_failed() {
-        (FromServer::Notice, "WARNING")
-    } else {
-        (FromServer::Error, "ERROR")
-    };
     let problem = Problem::new(
         "08007",
         "the transaction has ended, and its changes of roles or sequences may be on this node only",
     )
     .detail(&Problem::of(error).message)
     .hint("`synapsectl schema diff` shows what the other nodes lack.");
-    binding.relay.output.push(severity.0, &problem.body(severity.1));
+    match binding.relay.exchange.outcome.has_failed() {
+        true => binding.relay.warn(&problem),
+        false => binding.relay.output.error(&problem),
+    }
 }
 
 pub(crate) fn refuse_large_object(binding: &mut Binding<'_>) -> Sent {

@@ -2,7 +2,7 @@
 
 use synapse_shard_buffers::{append, remove};
 
-use crate::wire::{Field, FromServer, Response, put};
+use crate::wire::{Field, FromServer, Problem, Response, put};
 
 /// More than this is not held back.
 pub(crate) const HELD_BYTES_MAX: usize = 32 << 10;
@@ -50,6 +50,10 @@ impl Output {
             Some(shown) if !self.diverged && is_same(shown, message) => self.matched += shown.size(),
             Some(_) => self.diverged = true,
         }
+    }
+
+    pub(crate) fn error(&mut self, problem: &Problem) {
+        self.push(FromServer::Error, &problem.body("ERROR"));
     }
 
     /// Takes whole rows, outside of a repeat.

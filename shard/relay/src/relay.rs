@@ -38,7 +38,8 @@ pub struct Relay {
     pub(crate) id: u64,
     /// The client's address, for the audit log.
     pub address: Option<std::net::SocketAddr>,
-    pub(crate) pooling: Pooling,
+    /// For how long it has a server connection.
+    pub pooling: Pooling,
     /// The client's messages from the start of its transaction, unless the record was given up.
     pub(crate) input: Vec<u8>,
     /// The messages before this have gone to the server.

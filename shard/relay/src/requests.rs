@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
 
-use crate::backend::{Answer, Expected, Pin};
+use crate::backend::{Answer, Pin};
 use crate::output::RECORD_BYTES_MAX;
 use crate::spliced::{Guard, Spliced};
 use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
@@ -97,13 +97,8 @@ impl Binding<'_> {
 
     fn takes_messages(&self) -> bool {
         // A statement must not run if the role that it is meant for could not be set.
-        let internal_query = matches!(
-            self.backend.expected.front(),
-            Some(Expected {
-                answer: Answer::InternalQuery(_),
-                ..
-            })
-        );
+        let next = self.backend.expected.front().map(|expected| &expected.answer);
+        let internal_query = matches!(next, Some(Answer::InternalQuery(_)));
         self.relay.takes_messages() && !internal_query && self.backend.outgoing.len() < OUTGOING_BYTES_MAX
     }
 

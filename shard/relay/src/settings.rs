@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use synapse_shard_classify::Lexing;
 
+use crate::wire::text;
+
 /// `RESET ALL` leaves these alone. They are set last, in this order, because they take rights away.
 pub(crate) const ROLES: [&str; 2] = ["session_authorization", "role"];
 
@@ -65,6 +67,12 @@ impl Settings {
         self.toggle(name, value);
         self.bytes += name.len() + value.len();
         Arc::make_mut(&mut self.values).insert(name.to_owned(), value.to_vec());
+    }
+
+    /// Sets the value in the body of a `ParameterStatus`.
+    pub fn hear(&mut self, parameter_status: &[u8]) {
+        let (name, value) = text(parameter_status);
+        self.set(&String::from_utf8_lossy(name), text(value).0);
     }
 
     /// Removes a value.

@@ -173,6 +173,20 @@ pub fn put(out: &mut Vec<u8>, tag: impl Into<u8>, parts: &[&[u8]]) {
     }
 }
 
+/// The body of a `DataRow` without NULLs.
+///
+/// # Panics
+/// If a value has 4 GB, or there are more than 65,535.
+#[must_use]
+pub fn data_row(values: &[String]) -> Vec<u8> {
+    let mut body = Vec::from(u16::try_from(values.len()).expect("rows are bounded").to_be_bytes());
+    for value in values {
+        body.extend(u32::try_from(value.len()).expect("messages are bounded").to_be_bytes());
+        body.extend(value.bytes());
+    }
+    body
+}
+
 /// An error or a warning for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
 use synapse_shard_planner::{CellPlans, Ending, Printed, Strays};
+use synapse_shard_relay::wire::data_row;
 use synapse_shard_relay::{Keep, Results};
 
 use crate::branches::Branches;
@@ -19,7 +20,7 @@ pub(super) async fn explain(
     run: &Run,
     assignment: &Assignment,
 ) -> Result<Stream, Failure> {
-    let (plan, count, mut parts) = (&run.plan, run.parameters(), Vec::new());
+    let (plan, count, mut fragments) = (&run.plan, run.parameters(), Vec::new());
     let runs = plan.explain.as_ref().is_some_and(|explain| explain.analyzes);
     let cells = match plan.ending {
         Ending::Statement if runs && (plan.is_write || plan.route.main.as_deref() == Some("a temporary table")) => {
@@ -30,7 +31,7 @@ pub(super) async fn explain(
         Ending::Rows(_) | Ending::Copy(_) | Ending::Write => &assignment.of_stream,
     };
     for (at, cells) in assignment.of_fragments.iter().enumerate() {
-        parts.push(
+        fragments.push(
             plans(branches, run, cells, |cell| {
                 plan.fragment(at, count, assignment.strays(cell))
             })
@@ -52,19 +53,9 @@ pub(super) async fn explain(
             assignment.strays(cell)
         }
     };
-    let rest = plans(branches, run, cells, |cell| plan.final_query(count, strays(cell))).await?;
-    let row = |line: String| {
-        [
-            &[0, 1],
-            &u32::try_from(line.len()).unwrap_or_default().to_be_bytes()[..],
-            line.as_bytes(),
-        ]
-        .concat()
-    };
-    Ok(Stream::explained(
-        run,
-        plan.explained(&parts, &rest).into_iter().map(row).collect(),
-    ))
+    let final_query = plans(branches, run, cells, |cell| plan.final_query(count, strays(cell))).await?;
+    let lines = plan.explained(&fragments, &final_query).into_iter();
+    Ok(Stream::explained(run, lines.map(|line| data_row(&[line])).collect()))
 }
 
 async fn plans(

@@ -28,7 +28,6 @@ pub(super) struct Link {
     answers: Vec<u8>,
     is_skipping: bool,
     is_lost: bool,
-    is_closed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +52,6 @@ impl Link {
             answers: Vec::new(),
             is_skipping: false,
             is_lost: false,
-            is_closed: false,
         }
     }
 
@@ -299,12 +297,8 @@ impl Connection for Link {
     }
 
     fn close(&mut self) {
-        (self.is_closed, self.is_lost) = (true, true);
+        self.is_lost = true;
         self.backend.abandon();
-    }
-
-    fn is_closed(&self) -> bool {
-        self.is_closed
     }
 
     fn give_back(self) {

@@ -11,7 +11,7 @@ use synapse_shard_classify::Cache;
 use synapse_shard_relay::wire::{Field, FromClient, FromServer, Response, put, text};
 use synapse_shard_relay::{Binding, Loss, Need, Pooling, Problem, Relay, Settings, Step, handover};
 
-use super::script::{World, Writer};
+use super::script::World;
 use super::server::Link;
 use crate::{Access, Cells, Connection, Coordinator, Dispatcher, Freshness, Host, Lost, Next, Node, Server};
 
@@ -203,7 +203,6 @@ impl Client {
 
 impl Cells for Client {
     type Connection = Link;
-    type Node = Writer;
     type Host = World;
 
     fn session(&mut self) -> (&mut Relay, &mut Dispatcher) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_shard_relay::wire::{FromServer, put};
+use synapse_shard_relay::wire::{FromServer, data_row, put};
 
 use super::{Console, HELP};
 use crate::clients::Activity;
@@ -35,7 +35,7 @@ struct Use {
 }
 
 impl Console<'_> {
-    pub(super) fn show(&mut self, what: &str) -> Option<()> {
+    pub(super) fn show(&self, what: &str, out: &mut Vec<u8>) -> Option<()> {
         let (columns, rows) = match what {
             "POOLS" => self.pools(),
             "CLIENTS" => self.clients(),
@@ -56,23 +56,10 @@ impl Console<'_> {
             let (name, oid) = column.strip_prefix('#').map_or((column, 25), |name| (name, 20));
             [name.as_bytes(), &[0; 10], &[oid], &[0xff; 6], &[0; 2]].concat()
         };
-        put(
-            &mut self.out,
-            FromServer::RowDescription,
-            &[&count, &columns.split(' ').flat_map(describe).collect::<Vec<u8>>()],
-        );
+        let descriptions = Vec::from_iter(columns.split(' ').flat_map(describe));
+        put(out, FromServer::RowDescription, &[&count, &descriptions]);
         for row in rows {
-            let mut values = Vec::new();
-            for value in row {
-                values.extend(
-                    u32::try_from(value.len())
-                        .ok()?
-                        .to_be_bytes()
-                        .into_iter()
-                        .chain(value.bytes()),
-                );
-            }
-            put(&mut self.out, FromServer::DataRow, &[&count, &values]);
+            put(out, FromServer::DataRow, &[&data_row(&row)]);
         }
         Some(())
     }

@@ -7,6 +7,7 @@ use synapse_shard_relay::Settings;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use crate::lock;
 use crate::pool::{Server, Slot};
 
 /// A connection that nobody has used for so long is closed.
@@ -42,9 +43,7 @@ impl Pool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Instant, Box<Server>)>> {
-        self.idle
-            .lock()
-            .expect("nothing panics with the idle connections in hand")
+        lock(&self.idle)
     }
 
     /// Waits for a place. `None` once the pool is closed.
@@ -104,13 +103,12 @@ impl Pool {
     }
 
     /// Since when its oldest idle connection is idle.
-    #[must_use]
-    pub(crate) fn idle_since(&self) -> Option<Instant> {
+    fn idle_since(&self) -> Option<Instant> {
         self.idle().first().map(|(since, _)| *since)
     }
 
     /// Closes that connection.
-    pub(crate) fn close_oldest(&self) {
+    fn close_oldest(&self) {
         let mut idle = self.idle();
         if !idle.is_empty() {
             idle.remove(0);
@@ -127,6 +125,14 @@ impl Pool {
     #[must_use]
     pub(crate) fn idle_pids(&self) -> Vec<u32> {
         self.idle().iter().map(|(_, server)| server.pid()).collect()
+    }
+}
+
+/// Closes the one connection of these pools that has been idle for the longest time.
+pub(crate) fn close_longest_idle(pools: impl Iterator<Item = Arc<Pool>>) {
+    let idle = pools.filter_map(|pool| Some((pool.idle_since()?, pool)));
+    if let Some((_, pool)) = idle.min_by_key(|(since, _)| *since) {
+        pool.close_oldest();
     }
 }
 

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use synapse_shard_relay::wire::{FromClient, FromServer, HEADER, Response, header, put, text};
+use synapse_shard_relay::wire::{FromClient, FromServer, HEADER, Response, header, put};
 use synapse_shard_relay::{Backend, Problem, Settings};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
@@ -83,13 +83,7 @@ impl Server {
             match (tag, &body[..], &key) {
                 (FromServer::Authentication, [0, 0, 0, 0], _) | (FromServer::Notice, ..) => {}
                 (FromServer::Authentication, [0, 0, 0, 10, ..], Some(key)) => server.prove(key).await?,
-                (FromServer::ParameterStatus, ..) => {
-                    let (name, value) = text(&body);
-                    server
-                        .backend
-                        .reported
-                        .set(&String::from_utf8_lossy(name), text(value).0);
-                }
+                (FromServer::ParameterStatus, ..) => server.backend.reported.hear(&body),
                 (FromServer::BackendKeyData, ..) => {
                     (server.pid, server.key) = (body.first_chunk().map_or(0, |pid| u32::from_be_bytes(*pid)), body)
                 }
@@ -114,9 +108,7 @@ impl Server {
 
     async fn prove(&mut self, key: &Key) -> Result<(), Error> {
         let mut say = async |parts: &[&[u8]]| {
-            let mut message = Vec::new();
-            put(&mut message, FromClient::Password, parts);
-            write_all(&mut self.socket, &message).await?;
+            write_message(&mut self.socket, FromClient::Password, parts).await?;
             Ok::<_, Error>(String::from_utf8_lossy(self.next().await?.1.get(4..).unwrap_or_default()).into_owned())
         };
         let unproven = || Problem::new("28000", "the server has not proven that it has the role's secret");
@@ -171,6 +163,13 @@ pub(crate) async fn read_message<K: From<u8>>(socket: &mut Box<dyn Duplex>) -> i
     let mut body = vec![0; size - HEADER];
     socket.read_exact(&mut body).await?;
     Ok((tag, body))
+}
+
+/// Sends one message.
+pub(crate) async fn write_message(socket: &mut Box<dyn Duplex>, tag: impl Into<u8>, parts: &[&[u8]]) -> io::Result<()> {
+    let mut message = Vec::new();
+    put(&mut message, tag, parts);
+    write_all(socket, &message).await
 }
 
 /// Writes and flushes.
