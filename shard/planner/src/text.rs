@@ -252,7 +252,9 @@ impl<'a> Lexed<'a> {
                 self.word(previous.wrapping_sub(1))
                     .starts_with(|letter: char| letter.is_ascii_digit())
             };
-            let is_name = self.is(previous, &["as"]) || self.is(previous, &["."]) && !is_number();
+            // The `AS` of `CREATE TABLE … AS SELECT` lies before the span.
+            let is_alias = token.start > span.start && self.is(previous, &["as"]);
+            let is_name = is_alias || self.is(previous, &["."]) && !is_number();
             let begins = |word: &&str| match *word {
                 _ if is_name || !self.is(at, &[word]) || all.iter().any(|clause| clause.word == *word) => false,
                 "from" => !self.is(previous, &["distinct"]),
