@@ -152,7 +152,8 @@ async fn a_row_is_not_missed_between_its_old_key_and_its_new_one() {
             std::fs::read_to_string(&cluster.node(a).log).unwrap(),
             cluster.status(a).await,
         );
-        (log.contains("so the row is gone") || format!("{log}{status}").contains("its capture is behind")).then_some(())
+        assert!(!log.contains("so the row is gone"), "{log}");
+        format!("{log}{status}").contains("its capture is behind").then_some(())
     };
     cluster
         .until("the node without the row has asked for it", has_asked)
