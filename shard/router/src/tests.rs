@@ -7,9 +7,10 @@ use synapse_shard_classify::{Cache, Catalog, Code, Freshness, Lexing, Sources, U
 use synapse_shard_map::{Key, Map, Needs, Placement, ShardSet, Version};
 use synapse_shard_sql::{Distribution, KeyType, Relation, Sharded, Tables};
 
-use crate::{Decision, Demand, Parameter, Schema, Target, Values};
+use crate::{Decision, Demand, Parameter, Refusal, Schema, Target, Values};
 
 /// `a` and `e` are sharded by `k`, `r` is a reference table, and `u` is not sharded. The function `counts` reads `a`.
+/// The tenants `acme` and `b` have a table `users` each.
 fn cache() -> Cache {
     let sharded = Distribution::Sharded(Sharded {
         key: "k".to_owned(),
@@ -30,6 +31,11 @@ fn cache() -> Cache {
             .relations
             .insert(name.to_owned(), vec![Relation { schema, distribution }]);
     }
+    let tenants = ["acme", "b"].map(|schema| Relation {
+        schema: schema.to_owned(),
+        distribution: Distribution::Tenant,
+    });
+    tables.relations.insert("users".to_owned(), tenants.into());
     sources
         .code
         .push((Use::Call, "counts".to_owned(), Code::scan("SELECT count(*) FROM a")));
@@ -40,7 +46,8 @@ fn cache() -> Cache {
     cache
 }
 
-/// These cells have the shard of one key each, and `main` has all others. The shard of a key without a cell is moving.
+/// These cells have the shards of one key and of their own names, and `main` has all others. The shard of a key without a
+/// cell is moving.
 fn map(others: &[(Option<&str>, i64)]) -> Map {
     let (mut map, mut rest) = (Map::default(), ShardSet::ALL);
     let placement = |cell, serves| Placement {
@@ -50,7 +57,8 @@ fn map(others: &[(Option<&str>, i64)]) -> Map {
         moving: None,
     };
     for (cell, key) in others {
-        let serves = ShardSet::from_iter([Key::Integer(*key).shard()]);
+        let keys = [Some(Key::Integer(*key)), cell.map(|name| Key::Text(name.as_bytes()))];
+        let serves = ShardSet::from_iter(keys.into_iter().flatten().map(|key| key.shard()));
         rest = rest - serves;
         if let Some(cell) = cell {
             map.hear(placement(cell.parse().unwrap(), serves));
@@ -85,7 +93,10 @@ fn decide(line: &str, map: &Map, schema: Schema) -> String {
         Decision::MultiCellQuery => "multi-cell".to_owned(),
         Decision::Broadcast(target, changes) => format!("broadcast {changes:?} from {}", cell(target)),
         Decision::EachCell(target) => format!("each cell, then {}", cell(target)),
-        Decision::Refuse(refusal) => format!("refused: {} / {}", refusal.what, refusal.hint),
+        Decision::Refuse(Refusal { what, detail, hint }) => {
+            let parts = [what, hint, detail].into_iter().filter(|part| !part.is_empty());
+            format!("refused: {}", Vec::from_iter(parts).join(" / "))
+        }
     }
 }
 
