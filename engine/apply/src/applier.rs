@@ -42,7 +42,7 @@ pub use sessions::take_origins;
 /// The most changes in one transaction of the applier. This bounds memory, and how long rows stay locked.
 const CHANGES_MAX: usize = 8_000;
 /// How often the applier looks again at what only time, or a change of the catalogue, can mend.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Applies what peers sent, one transaction at a time.
 pub struct Applier {
@@ -165,7 +165,7 @@ impl Applier {
                     }
                 }
                 // This is not left to idle moments: other links are busy while one waits for its table.
-                if looked.elapsed() >= LOOK_AGAIN {
+                if looked.elapsed() >= POLL_INTERVAL {
                     self.look_again().await?;
                     self.drop_past().await?;
                     looked = Instant::now();
@@ -177,7 +177,7 @@ impl Applier {
                     () = self.stop.cancelled() => return Ok(()),
                     _ = applier_wakeup.changed() => {}
                     () = self.applying.blocks_ready.notified() => {}
-                    () = tokio::time::sleep_until(self.waits_until().unwrap_or(looked + LOOK_AGAIN)) => {}
+                    () = tokio::time::sleep_until(self.waits_until().unwrap_or(looked + POLL_INTERVAL)) => {}
                 }
             }
         })

@@ -16,6 +16,7 @@ use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_plan::{Found, Resends, Sent, Unsent};
 use synapse_engine_statements::{Until, act_as_owner, send_again};
+use synapse_wal_retry::Failures;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
@@ -27,8 +28,6 @@ use crate::walk;
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The log warns when rounds have failed for this long, and again after each such time.
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// After rounds have failed for this long, the journals keep nothing for the rows any more. They wait in memory only.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -74,28 +73,19 @@ pub fn run(applying: Arc<Applying>) -> BoxFuture<'static, Result<(), Error>> {
 }
 
 async fn send_for_ever(applying: &Arc<Applying>) {
-    let (mut succeeded, mut warned) = (Instant::now(), Instant::now());
+    let what = "write column values again after a conflict over a changed key, so nodes may differ in them";
+    let (mut failures, mut succeeded) = (Failures::to(what).if_lasting(), Instant::now());
     loop {
         while applying.left_behind.resends().is_empty() {
             applying.left_behind.more.notified().await;
+            failures.reset();
             succeeded = Instant::now();
         }
-        match round(applying).await {
-            Ok(()) => succeeded = Instant::now(),
-            Err(error) if succeeded.max(warned).elapsed() > WARN_INTERVAL => {
-                warned = Instant::now();
-                tracing::warn!(
-                    %error,
-                    "cannot write column values again after a conflict over a changed key, so nodes may differ in them; retrying"
-                );
-            }
-            Err(error) => tracing::debug!(%error, "cannot write column values again yet"),
+        if failures.note(round(applying).await).is_some() {
+            succeeded = Instant::now();
         }
-        if let Some(kernel) = applying
-            .shared
-            .stream
-            .kernel()
-            .filter(|_| succeeded.elapsed() > KEEP_TIMEOUT)
+        if succeeded.elapsed() > KEEP_TIMEOUT
+            && let Some(kernel) = applying.shared.stream.kernel()
         {
             lock(&kernel).keep_after(None);
         }

@@ -14,6 +14,7 @@ use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{Hlc, KeyHash, RowId};
 use synapse_engine_replication::{Marker, MarkerKind};
 use synapse_engine_statements::{Begin, Session, Transaction};
+use synapse_wal_retry::{Failures, Schedule};
 use synapse_wal_types::{Lsn, Xid};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -29,10 +30,10 @@ const BEFORE: &str = "SELECT EXISTS (SELECT FROM synapse.voided WHERE origin = $
 /// The rivals of a discarded row stay until the applier has looked at them.
 const DISCARDED: &str = "SELECT table_schema, table_name, encode(row_id, 'hex') FROM synapse.rivals \
     EXCEPT SELECT table_schema, table_name, encode(row_id, 'hex') FROM synapse.displaced";
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-const AGAIN_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a step may wait before `status` says why.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Applier {
     /// Waits until the database shows no row of a void commit. Returns whether rows were taken back: the registers are
@@ -44,6 +45,7 @@ impl Applier {
                 .fates
                 .send_if_modified(|fates| std::mem::replace(&mut fates.rewinding, why) != fates.rewinding)
         };
+        let mut failures = Failures::to("undo void commits");
         while let Some(term) = shared.state().term.filter(|_| shared.is_in_doubt()) {
             let step = {
                 let fates = shared.fates.borrow();
@@ -51,9 +53,9 @@ impl Applier {
             };
             let done = match step {
                 UndoStep::Wait => {
-                    say((began.elapsed() > PATIENCE)
+                    say((began.elapsed() > STEP_TIMEOUT)
                         .then(|| "it waits for a quorum or a new writer to decide on them".to_owned()));
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                     continue;
                 }
                 UndoStep::Close => self.close_term(term.epoch).await.map(|()| false).map_err(Failure::from),
@@ -65,10 +67,9 @@ impl Applier {
                     return Err(failure.into_error());
                 }
                 Err(failure) => {
-                    if say(Some(failure.to_string())) {
-                        tracing::warn!(error = %failure, "cannot undo void commits; retrying");
-                    }
-                    sleep(AGAIN_EVERY).await;
+                    say(Some(failure.to_string()));
+                    failures.add(&failure);
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -135,14 +136,13 @@ impl Applier {
 
     /// The gate is shut, but a commit may have passed it before.
     async fn until_committed(&self) -> Result<(), Error> {
-        let began = Instant::now();
+        let mut schedule = Schedule::every(POLL_INTERVAL).within(STEP_TIMEOUT);
         while let Some(pid) = committing(&self.catalog).await? {
-            if began.elapsed() > PATIENCE {
+            if !schedule.wait().await {
                 return Err(Error::TryAgain(format!(
                     "process {pid} is still committing; hint: SELECT pg_terminate_backend({pid})"
                 )));
             }
-            sleep(LOOK_EVERY).await;
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Applier {
             captured::flush(&self.catalog).await?,
             self.shared.stream.confirmed.subscribe(),
         );
-        match timeout(PATIENCE, confirmed.wait_for(|confirmed| *confirmed >= at)).await {
+        match timeout(STEP_TIMEOUT, confirmed.wait_for(|confirmed| *confirmed >= at)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Error::TryAgain("capture is behind, or the journal is full".to_owned())),
         }

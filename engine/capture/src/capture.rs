@@ -41,7 +41,7 @@ use stream::Streams;
 /// If the changes of a transaction exceed this many bytes, they go to the spool while the transaction is read.
 const IN_MEMORY_MAX: usize = 4 << 20;
 /// How often a full journal is asked for room while the stream is silent. An idle server sends nothing at all.
-const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reader of this node's own stream. It runs on a thread of its own, because it sleeps there without yielding.
 pub struct Capture {
@@ -125,7 +125,7 @@ impl Capture {
                         rested = false;
                         tokio::select! {
                             event = reader.next() => event,
-                            () = async { tokio::time::sleep(LOOK_FOR_ROOM).await }, if self.full => continue,
+                            () = async { tokio::time::sleep(ROOM_POLL_INTERVAL).await }, if self.full => continue,
                         }
                     }
                 };

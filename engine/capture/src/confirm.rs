@@ -9,13 +9,14 @@ use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::lock;
 use synapse_wal_client::{Feedback, Reply, StreamWriter};
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::Lsn;
 
 /// The longest time between two reports to the server. It is far below any usual `wal_sender_timeout`.
-const STATUS: Duration = Duration::from_secs(5);
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The shortest and the longest time between two looks at what the other nodes have applied, while they lack something.
-const LOOK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 /// Reports positions until the stream ends. `floor` is the position that the slot had confirmed when the stream
 /// started.
@@ -44,7 +45,7 @@ pub fn run(shared: Arc<Shared>, mut writer: StreamWriter, floor: Lsn) -> BoxFutu
             tokio::select! {
                 () = writer.reply_wanted() => {}
                 changed = confirmed.changed() => if changed.is_err() { return Ok(()) },
-                () = tokio::time::sleep(STATUS) => {}
+                () = tokio::time::sleep(STATUS_INTERVAL) => {}
                 () = more_applied(&shared, apply), if apply < flush => {}
             }
         }
@@ -75,7 +76,7 @@ async fn for_quorum(shared: &Shared, mut writer: StreamWriter, floor: Lsn) -> Re
         }
         is_due = tokio::select! {
             () = writer.reply_wanted() => true,
-            () = tokio::time::sleep(STATUS) => true,
+            () = tokio::time::sleep(STATUS_INTERVAL) => true,
             _ = confirmed.changed() => false,
             _ = captured.changed() => false,
             _ = sent.changed() => false,
@@ -94,12 +95,6 @@ fn applied_elsewhere(shared: &Shared) -> Lsn {
 
 /// Waits until the other nodes have applied more than `before`. A node that is away is not asked about all the time.
 async fn more_applied(shared: &Shared, before: Lsn) {
-    let mut pause = LOOK.0;
-    loop {
-        tokio::time::sleep(pause).await;
-        if applied_elsewhere(shared) > before {
-            return;
-        }
-        pause = (pause * 2).min(LOOK.1);
-    }
+    let mut schedule = Schedule::doubling(POLL_INTERVAL.0, POLL_INTERVAL.1);
+    while schedule.wait().await && applied_elsewhere(shared) <= before {}
 }

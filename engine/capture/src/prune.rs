@@ -10,6 +10,7 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::VersionVector;
 use synapse_engine_replication::{JournalBytes, Overdraft, Report};
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::Lsn;
 
 /// The pause between two rounds. Journals are removed in segments of many megabytes, so more frequent rounds gain
@@ -20,11 +21,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         let mut overdraft = Overdraft::default();
-        loop {
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                () = tokio::time::sleep(PERIOD) => {}
-            }
+        let mut schedule = Schedule::every(PERIOD).until(&shared.shutdown);
+        while schedule.wait().await {
             let Some(kernel) = shared.stream.kernel() else { continue };
             let _pruning = shared.logs.pruning.lock().await;
             let mut prunable = Vec::new();
@@ -58,6 +56,7 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
             let applied = lock(&kernel).stamper().state().applied.clone();
             overdraw(&shared, &mut overdraft, applied);
         }
+        Ok(())
     })
 }
 

@@ -27,9 +27,9 @@ pub use one::applied_everywhere;
 
 /// A node that is asked what it has applied answers after this time at the latest, so that a blocked node is noticed
 /// soon.
-const PATIENCE: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause between two rounds of questions.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The answer to `GET /v1/wait`.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -93,7 +93,7 @@ pub fn wait<'a>(shared: &'a Arc<Shared>, patience: Duration) -> BoxFuture<'a, Wa
             }
             // Peers may not have applied it yet, or no peer could be asked.
             positions
-                .heard_within(PAUSE.min(deadline.saturating_duration_since(Instant::now())))
+                .heard_within(POLL_INTERVAL.min(deadline.saturating_duration_since(Instant::now())))
                 .await;
         }
     })
@@ -183,7 +183,7 @@ async fn reports(
     deadline: Instant,
 ) -> BTreeMap<NodeId, Report> {
     let wanted: VersionVector = known.values().copied().collect();
-    let patience = PATIENCE.min(deadline.saturating_duration_since(Instant::now()));
+    let patience = ANSWER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
     // While no position is known there is nothing to wait for: the nodes are only asked whether something is blocked.
     let patience_ms = if known.is_empty() {
         0
@@ -196,7 +196,7 @@ async fn reports(
             patience_ms,
         };
         async move {
-            let answer = tokio::time::timeout(patience + PATIENCE, ask_one(shared, node, request)).await;
+            let answer = tokio::time::timeout(patience + ANSWER_TIMEOUT, ask_one(shared, node, request)).await;
             match answer {
                 Ok(Ok(Answer::Applied {
                     applied,

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_replication::InProgress;
+use synapse_wal_retry::{Schedule, poll};
 use synapse_wal_types::Xid;
-use tokio::time::Instant;
 use tokio_postgres::{Client, Row, Statement};
 
 use crate::error::{Error, Result};
 use crate::transaction::Transaction;
 
 /// A commit becomes visible within microseconds, unless it waits for a synchronous standby.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long to wait at most: as long as an application may block a row by its lock.
-const PATIENCE: Duration = Duration::from_secs(2);
+const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lists every xid that the statement's snapshot does not see, and whether it has a commit timestamp. The server sets
 /// that after it has written the commit record and before the transaction is visible (`RecordTransactionCommit` in
@@ -40,14 +40,12 @@ pub(crate) async fn ask(client: Arc<Client>, statement: Statement) -> Result<Vec
 
 /// Waits until the transactions `late` are visible to later statements. Returns false if that takes too long.
 pub async fn await_visible(client: &Client, late: &[Xid]) -> Result<bool> {
-    let until = Instant::now() + PATIENCE;
-    while !late.is_empty() && in_progress(client).await?.iter().any(|t| late.contains(&t.xid)) {
-        if Instant::now() >= until {
-            return Ok(false);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+    if late.is_empty() {
+        return Ok(true);
     }
-    Ok(true)
+    let schedule = Schedule::every(POLL_INTERVAL).within(VISIBLE_TIMEOUT);
+    let are_visible = || async { Ok(!in_progress(client).await?.iter().any(|t| late.contains(&t.xid))) };
+    poll("commits to become visible", schedule, are_visible).await
 }
 
 fn read(rows: &[Row]) -> Result<Vec<InProgress>> {

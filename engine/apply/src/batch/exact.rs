@@ -22,7 +22,7 @@ use crate::applier::Applier;
 use crate::feed::Next;
 
 /// Capture reads a barrier within milliseconds, unless it reads a large transaction or the server stands still.
-const BARRIER_PATIENCE: Duration = Duration::from_secs(30);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The context of a round of the exact path.
 #[derive(Clone, Copy)]
@@ -238,7 +238,7 @@ impl Applier {
     async fn barrier(&self, id: u64) -> Result<(), Failure> {
         let mut read = self.shared.stream.barrier.subscribe();
         self.barriers.commit(id).await?;
-        let passed = tokio::time::timeout(BARRIER_PATIENCE, read.wait_for(|last| *last >= id)).await;
+        let passed = tokio::time::timeout(BARRIER_TIMEOUT, read.wait_for(|last| *last >= id)).await;
         passed.map(|_| ()).map_err(|_| Failure::BarrierTimedOut)
     }
 

@@ -20,10 +20,10 @@ use super::failure::Failure;
 use crate::feed::Next;
 
 /// Capture closes its block as soon as nothing more is waiting; at the journal's limit it closes none.
-const JOURNAL_PATIENCE: Duration = Duration::from_secs(5);
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A peer that has a copy of a damaged block gives it at once.
-const MEND_PATIENCE: Duration = Duration::from_secs(1);
+const MEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value that owns its text.
 #[derive(Clone, Debug)]
@@ -229,7 +229,7 @@ pub(super) async fn journalled(shared: &Shared, txn: TxnId) -> Result<(), Failur
     let log = shared.logs.journal.log(txn.origin).map_err(Error::from)?;
     let mut grown = shared.logs.growth.of(txn.origin);
     while log.end() < txn.lsn && txn.origin == shared.me {
-        if tokio::time::timeout(JOURNAL_PATIENCE, grown.changed()).await.is_err() {
+        if tokio::time::timeout(JOURNAL_TIMEOUT, grown.changed()).await.is_err() {
             shared.logs.note_blocked_applier();
             return Err(Failure::GaveWay);
         }
@@ -244,7 +244,7 @@ pub(super) async fn blocks(shared: &Shared, origin: Origin, first: Lsn, last: Ls
     let mut reader = log.read_after(Lsn(first.0.saturating_sub(1))).map_err(Error::from)?;
     let mut found = Vec::new();
     let waited = || Failure::Unanswered(format!("the journal of {origin} is damaged"));
-    while let Some(block) = tokio::time::timeout(MEND_PATIENCE, damage::next_block(shared, &mut reader))
+    while let Some(block) = tokio::time::timeout(MEND_TIMEOUT, damage::next_block(shared, &mut reader))
         .await
         .map_err(|_| waited())??
     {

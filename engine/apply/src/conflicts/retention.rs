@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
+use synapse_wal_retry::{Failures, Schedule};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -34,37 +35,21 @@ const DELETE_UP_TO: &str = "DELETE FROM synapse.conflict_log WHERE id IN ( \
 pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         let mut client = None;
-        let mut failed = false;
-        loop {
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                () = tokio::time::sleep(PERIOD) => {}
-            }
+        let mut failures =
+            Failures::to("delete expired rows from synapse.conflict_log, which grows until this succeeds");
+        let mut schedule = Schedule::every(PERIOD).until(&shared.shutdown);
+        while schedule.wait().await {
             // Shutdown does not wait for a statement: what it would have deleted is deleted after the next start.
-            let round = tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                round = round(&shared, &mut client) => round,
-            };
-            match round {
-                Ok(0) => failed = false,
-                Ok(rows) => {
-                    failed = false;
-                    tracing::debug!(rows, "deleted from synapse.conflict_log");
-                }
-                Err(error) => {
-                    client = None;
-                    // It is tried again every few seconds, and logged once.
-                    if !failed {
-                        tracing::warn!(%error, "cannot delete expired rows from synapse.conflict_log; it grows until this succeeds");
-                    }
-                    failed = true;
-                }
+            let round = shared.shutdown.run_until_cancelled(round(&shared, &mut client)).await;
+            if let Some(rows @ 1..) = round.and_then(|round| failures.note(round)) {
+                tracing::debug!(rows, "deleted from synapse.conflict_log");
             }
         }
+        Ok(())
     })
 }
 
-/// Returns the number of deleted rows.
+/// Returns the number of deleted rows. After a failure the next round connects again.
 async fn round(shared: &Shared, client: &mut Option<Client>) -> Result<u64, Error> {
     let connected = match client.take().filter(|client| !client.is_closed()) {
         Some(connected) => connected,

@@ -21,7 +21,7 @@ const STEPS_MAX: usize = 4;
 /// A gathering of fewer blocks was not worth its time.
 const BLOCKS_MIN: usize = 8;
 /// The next attempt after two such in a row.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The pace of one origin's feed.
 pub(super) struct Gathering<'a> {
@@ -79,7 +79,7 @@ impl<'a> Gathering<'a> {
             let kernel = self.shared.stream.kernel();
             kernel.is_some_and(|kernel| lock(&kernel).frontier().get(block.origin) < previous)
         };
-        let may_begin = self.blocks.max(self.earlier) >= BLOCKS_MIN || pause > AGAIN;
+        let may_begin = self.blocks.max(self.earlier) >= BLOCKS_MIN || pause > RETRY_DELAY;
         endpoint.is_some_and(|endpoint| endpoint.quorum == Quorum::Durable)
             && (self.blocks >= BLOCKS_MIN && pause < QUIET || may_begin && block.last >= self.log.end() && is_behind())
     }

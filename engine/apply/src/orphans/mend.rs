@@ -9,6 +9,7 @@ use synapse_engine_context::server::Phase;
 use synapse_engine_context::sql;
 use synapse_engine_replication::Outcome;
 use synapse_engine_statements::{ForeignKey, Until, see_names};
+use synapse_wal_retry::Failures;
 use synapse_wal_types::ErrorClass;
 use tokio::time::Instant;
 use tokio_postgres::error::SqlState;
@@ -21,9 +22,9 @@ use crate::applying::Applying;
 use crate::conflicts::Met;
 
 /// How often what could not be done is tried again.
-const AGAIN_EVERY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often entries that were reported and stay are looked at again.
-const TOLD_EVERY: Duration = Duration::from_secs(5);
+const REPORTED_INTERVAL: Duration = Duration::from_secs(5);
 
 const AFTER_VOID: &str = "a write on this node depended on a void commit, which was undone; hint: synapse.orphans \
      shows the references and synapse.voided the commit: point the rows at another row, or delete them";
@@ -58,37 +59,26 @@ struct Mender {
 pub fn run(applying: Arc<Applying>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         let mut mender = None;
-        let mut failed = false;
+        let mut failures = Failures::to("repair foreign keys");
         loop {
             // Shutdown does not wait for a statement: what it would have mended is mended after the next start.
             let round = tokio::select! {
                 () = applying.shared.shutdown.cancelled() => return Ok(()),
                 round = round(&applying, &mut mender) => round,
             };
-            let looked = *round.as_ref().unwrap_or(&false);
-            match round {
-                Ok(_) => failed = false,
-                Err(error) => {
-                    mender = None;
-                    // It is tried again every second, and logged once.
-                    if !failed {
-                        tracing::warn!(%error, "cannot repair foreign keys; retrying");
-                    }
-                    failed = true;
-                }
-            }
+            let looked = failures.note(round).unwrap_or(false);
             // While there is nothing to mend, the server gets no queries.
             let rests = looked && *applying.orphans.counts.borrow() == OrphanCounts::default();
             tokio::select! {
                 () = applying.shared.shutdown.cancelled() => return Ok(()),
                 () = applying.orphans.found.notified() => {}
-                () = tokio::time::sleep(AGAIN_EVERY), if !rests => {}
+                () = tokio::time::sleep(RETRY_DELAY), if !rests => {}
             }
         }
     })
 }
 
-/// Returns whether all entries were looked at.
+/// Returns whether all entries were looked at. After a failure the next round connects again.
 async fn round(applying: &Applying, mender: &mut Option<Mender>) -> Result<bool, Error> {
     // Before that phase a node may have rows whose deletion it has not heard of yet, and writes nothing by itself.
     if applying.shared.server.phase() != Phase::Streaming {
@@ -115,7 +105,7 @@ impl Mender {
     /// Mends the waiting entries. When it is time, also looks at the reported ones.
     async fn mend_all(&mut self, applying: &Applying) -> Result<(), Error> {
         self.pass(applying, false).await?;
-        if self.told_at.is_none_or(|at| at.elapsed() >= TOLD_EVERY) {
+        if self.told_at.is_none_or(|at| at.elapsed() >= REPORTED_INTERVAL) {
             self.told_at = Some(Instant::now());
             self.pass(applying, true).await?;
         }
