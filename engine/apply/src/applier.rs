@@ -99,7 +99,6 @@ impl Applier {
             let roidents = our_roidents(&catalog).await?;
             // Capture may read barriers of an earlier run again. The numbers of this run are greater.
             let next_barrier = clock::now_hlc().0;
-            let queues = BTreeMap::new();
             Ok(Applier {
                 shared,
                 applying,
@@ -119,7 +118,7 @@ impl Applier {
                 catalog,
                 rests: None,
                 drops: Arc::default(),
-                queues,
+                queues: BTreeMap::new(),
                 stop,
             })
         })
@@ -326,13 +325,11 @@ impl Applier {
     }
 
     async fn apply(&mut self, origin: Origin) -> Result<bool, Error> {
-        let queue = self
-            .queues
-            .get_mut(&origin)
-            .expect("a line is opened before it is applied");
+        let fingerprint = self.shared.directory().fingerprint;
+        let queue = self.queue(origin);
         let count = queue.waiting.len().min(queue.at_most);
         let path = queue.path;
-        queue.tried = self.shared.directory().fingerprint;
+        queue.tried = fingerprint;
         let txns: Vec<Next> = queue.waiting.iter().take(count).cloned().collect();
         let large = txns.len() == 1 && (txns[0].part() != Part::Whole || changes_schema(&txns[0]));
         let work = if large {
@@ -342,7 +339,7 @@ impl Applier {
         };
         let began = Instant::now();
         let done = self.attempt(origin, &work, path).await;
-        let queue = self.queues.get_mut(&origin).expect("lines are never closed");
+        let queue = self.queue(origin);
         match done {
             Ok(()) => {
                 queue.waiting.drain(..count);
@@ -365,11 +362,13 @@ impl Applier {
 
     /// The feed that has the further parts of a large transaction.
     pub(crate) fn feed(&mut self, origin: Origin) -> &mut Feed {
-        &mut self
-            .queues
+        &mut self.queue(origin).feed
+    }
+
+    fn queue(&mut self, origin: Origin) -> &mut OriginQueue {
+        self.queues
             .get_mut(&origin)
-            .expect("a line is opened before it is applied")
-            .feed
+            .expect("a queue is opened before it is used")
     }
 }
 

@@ -36,10 +36,10 @@ use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 use crate::applier::{Applier, Known};
 use crate::conflicts::Met;
 use crate::feed::Next;
-use exact::{ContestedRows, ExactRound};
+use exact::ExactRound;
 pub use failure::Failure;
 use locked_rows::ExtraRows;
-use log::{KeylessMissing, Log};
+use log::Log;
 pub(crate) use orphans::Kept;
 pub(crate) use pieces::{changes_schema, has_rows};
 pub(crate) use removed_references::Displacement;
@@ -56,17 +56,10 @@ pub enum Work {
 }
 
 impl Work {
-    fn first(&self) -> Option<&Next> {
+    fn txns(&self) -> &[Next] {
         match self {
-            Work::Batch(txns) => txns.first(),
-            Work::Large(next) => Some(next),
-        }
-    }
-
-    fn last(&self) -> Option<&Next> {
-        match self {
-            Work::Batch(txns) => txns.last(),
-            Work::Large(next) => Some(next),
+            Work::Batch(txns) => txns,
+            Work::Large(next) => std::slice::from_ref(next),
         }
     }
 }
@@ -121,7 +114,7 @@ impl BatchResult {
 impl Applier {
     /// Applies all of `work` in one transaction, or nothing of it.
     pub async fn attempt(&mut self, origin: Origin, work: &Work, path: Path) -> Result<(), Failure> {
-        let (Some(first), Some(last)) = (work.first(), work.last()) else {
+        let (Some(first), Some(last)) = (work.txns().first(), work.txns().last()) else {
             return Ok(());
         };
         let span = Span {
@@ -145,28 +138,22 @@ impl Applier {
             // The gates of a late change are open. A writer then has its table before it meets the fence, and may wait for
             // another lock of the change. The applier yields, so writers that retry would keep the change out for ever.
             // Locking first cures that, but can meet those that read before they write. So the two orders take turns.
-            let is_deadlock =
-                matches!(&done, Err(Failure::Apply(it)) if it.refusal().is_some_and(|it| it.code() == "40P01"));
+            let is_deadlock = done.as_ref().is_err_and(|failure| failure.code() == Some("40P01"));
             self.locks_first = is_deadlock && !self.locks_first;
         }
         self.sessions.insert(origin, session);
         let mut kernel = lock(&self.kernel);
-        match done {
-            Ok(()) => {
-                if self.kept.remove(&origin).is_some() {
-                    self.applying.orphans.noted();
-                }
-                match work {
-                    Work::Batch(txns) => txns.iter().for_each(|next| kernel.committed(&next.stamp())),
-                    Work::Large(next) => kernel.committed(&next.stamp()),
-                }
-                Ok(())
-            }
-            Err(failure) => {
-                kernel.given_up();
-                Err(failure)
-            }
+        if done.is_err() {
+            kernel.given_up();
+            return done;
         }
+        if self.kept.remove(&origin).is_some() {
+            self.applying.orphans.noted();
+        }
+        for next in work.txns() {
+            kernel.committed(&next.stamp());
+        }
+        Ok(())
     }
 
     async fn whole(
@@ -179,27 +166,23 @@ impl Applier {
     ) -> Result<(), Failure> {
         let begin = self.begin(MarkerKind::Batch, span, txns.last(), decided);
         let truncates = tables_to_lock(txns, &*self.shared.applier_directory());
+        let (batch, mut transaction);
         if truncates.is_empty() {
-            let batch = self.plan(txns, path)?;
-            let mut transaction = session.begin(begin).await?;
-            self.keep(&mut transaction, span.origin).await?;
-            let done = self
-                .carry_out(&mut transaction, &batch, span, BatchOptions::of(txns))
-                .await?;
-            self.commit(transaction, txns, (span.origin, decided.at), done).await
+            batch = self.plan(txns, path)?;
+            transaction = session.begin(begin).await?;
         } else {
-            let mut transaction = session.begin(begin).await?;
+            transaction = session.begin(begin).await?;
             transaction.lock_tables(&truncates).await?;
             // Nobody else writes to these tables under the locks, and capture reads what was written before anything is
             // decided.
             self.wait_for_barrier().await?;
-            let batch = self.plan(txns, path)?;
-            self.keep(&mut transaction, span.origin).await?;
-            let done = self
-                .carry_out(&mut transaction, &batch, span, BatchOptions::of(txns))
-                .await?;
-            self.commit(transaction, txns, (span.origin, decided.at), done).await
+            batch = self.plan(txns, path)?;
         }
+        self.keep(&mut transaction, span.origin).await?;
+        let done = self
+            .carry_out(&mut transaction, &batch, span, BatchOptions::of(txns))
+            .await?;
+        self.commit(transaction, txns, (span.origin, decided.at), done).await
     }
 
     /// Commits what was carried out, unless rows would be left that refer to a missing row.
@@ -282,7 +265,7 @@ impl Applier {
         let room = self.applying.conflicts.room(self.shared.stream.clock.monotonic());
         let mut log = Log::of(batch, txns, room.saturating_sub(logged));
         self.log_truncated(transaction, batch, &mut log).await?;
-        let executed = match transaction.execute(batch, &survivors).await {
+        let mut executed = match transaction.execute(batch, &survivors).await {
             Err(synapse_engine_statements::Error::NotVisible) => return Err(self.not_visible()),
             executed => executed?,
         };
@@ -291,7 +274,6 @@ impl Applier {
             .counters
             .rows_guarded
             .add(executed.rows_guarded + executed.rows_inserted);
-        let keyless = KeylessMissing::of(&executed);
         let dropped = executed.dropouts.iter().copied().collect();
         let round = ExactRound {
             batch,
@@ -307,8 +289,10 @@ impl Applier {
             let displaced = transaction.displaced(&table, Which::All).await?;
             contested.extend(found.emptied(batch, &table, displaced));
         }
-        let rows = ContestedRows::of(contested, executed.dropouts, self.next_barrier);
-        let found = self.exactly(transaction, &round, found, rows, &mut log).await?;
+        let dropouts = std::mem::take(&mut executed.dropouts);
+        let found = self
+            .exactly(transaction, &round, found, contested, dropouts, &mut log)
+            .await?;
         let all = found.with(batch);
         gone.deleted(&all, &self.deleted);
         self.read_missed(transaction, &all, &mut gone).await?;
@@ -317,7 +301,7 @@ impl Applier {
             changes: batch.changes as u64,
             skipped: log.lost(),
             conflicts: log.rows().collect(),
-            met: log.met(&self.shared, batch, &keyless),
+            met: log.met(&self.shared, batch, &executed),
             gone,
         })
     }
@@ -351,32 +335,27 @@ impl Applier {
         Ok(())
     }
 
-    fn begin(&self, kind: MarkerKind, span: Span, last: Option<&Next>, decided: &Decided) -> Begin {
+    pub(crate) fn begin(&self, kind: MarkerKind, span: Span, last: Option<&Next>, decided: &Decided) -> Begin {
         let (hlc, commit_ts, stamped) = last.map_or((Default::default(), PgTimestamp(0), Epoch(0)), |next| {
             let txn = &next.block.transactions[next.at];
             (txn.hlc, txn.commit_ts, txn.epoch)
         });
         let Span { origin, first, last } = span;
-        let Decided {
-            at: decided_at,
-            horizon,
-            epoch,
-        } = *decided;
         let marker = Marker {
             kind,
             origin,
             first,
             last,
             hlc,
-            decided_at,
+            decided_at: decided.at,
             // This node's next writes are made under policies at least as new as those of what it applies.
-            epoch: epoch.max(stamped),
+            epoch: decided.epoch.max(stamped),
             xmin: Xid(0),
         };
         Begin {
             marker,
             commit_ts,
-            horizon,
+            horizon: decided.horizon,
             our_roidents: self.roidents.clone(),
         }
     }
@@ -416,15 +395,10 @@ impl Applier {
         self.sessions.insert(origin, session);
         let mut kernel = lock(&self.kernel);
         match done {
-            Ok(()) => {
-                kernel.committed(&stamp);
-                Ok(())
-            }
-            Err(failure) => {
-                kernel.given_up();
-                Err(failure)
-            }
+            Ok(()) => kernel.committed(&stamp),
+            Err(_) => kernel.given_up(),
         }
+        done
     }
 }
 

@@ -21,6 +21,7 @@ pub mod applier;
 pub mod feed;
 
 pub mod batch;
+mod columns;
 pub mod displaced;
 pub mod rebuild;
 mod rewind;

@@ -11,8 +11,9 @@ use synapse_engine_context::error::Error;
 use synapse_engine_context::provisional::{OwnTerm, UndoStep, Voided, committing};
 use synapse_engine_context::stream::lock;
 use synapse_engine_context::{captured, parts};
-use synapse_engine_identity::{Hlc, KeyHash, RowId};
-use synapse_engine_replication::{Marker, MarkerKind};
+use synapse_engine_identity::{KeyHash, RowId};
+use synapse_engine_plan::Span;
+use synapse_engine_replication::{Decided, MarkerKind};
 use synapse_engine_statements::{Begin, Session, Transaction};
 use synapse_wal_retry::{Failures, Schedule};
 use synapse_wal_types::{Lsn, Xid};
@@ -160,12 +161,7 @@ impl Applier {
     }
 
     async fn take_back(&self, session: &mut Session, void: Voided, end: Lsn, seen: Tail) -> Result<(), Failure> {
-        let (
-            shared,
-            Voided {
-                origin, first, last, ..
-            },
-        ) = (&self.shared, void);
+        let (shared, origin, first, last) = (&self.shared, void.origin, void.first, void.last);
         let before = self
             .catalog
             .query_one(BEFORE, &[&origin.to_string(), &first.to_string()])
@@ -174,26 +170,20 @@ impl Applier {
         if before.get(0) {
             return Ok(());
         }
-        let (decided_at, epoch) = {
+        let decided = {
             let kernel = lock(&self.kernel);
-            (kernel.stamper().state().captured, kernel.stamper().state().epoch)
+            let state = kernel.stamper().state();
+            Decided {
+                at: state.captured,
+                horizon: Some(Xid(before.get(1))),
+                epoch: state.epoch,
+            }
         };
         // The marker of a re-check keeps the transaction from the peers, and moves no position.
         let kind = MarkerKind::Recheck { of: Lsn::ZERO };
         let begin = Begin {
-            marker: Marker {
-                kind,
-                origin,
-                first,
-                last,
-                hlc: Hlc::default(),
-                decided_at,
-                epoch,
-                xmin: Xid(0),
-            },
             commit_ts: synapse_engine_context::clock::now(),
-            horizon: Some(Xid(before.get(1))),
-            our_roidents: self.roidents.clone(),
+            ..self.begin(kind, Span { origin, first, last }, None, &decided)
         };
         let tables: Vec<_> = seen.undo.0.into_values().map(|touched| touched.table).collect();
         let mut transaction = session.begin(begin).await?;

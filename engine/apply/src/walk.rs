@@ -90,13 +90,11 @@ impl Walk {
                 let known = directory
                     .get(&relation.schema, &relation.name)
                     .and_then(|t| Mapping::of_applied(relation, t).ok());
-                let mapping = known.map_or_else(
-                    || {
-                        Mapping::new(relation, &Arc::new(from_relation(relation, &shared.numbers)))
-                            .map_err(|e| Error::Refused(e.to_string()))
-                    },
-                    Ok,
-                )?;
+                let mapping = match known {
+                    Some(mapping) => mapping,
+                    None => Mapping::new(relation, &Arc::new(from_relation(relation, &shared.numbers)))
+                        .map_err(|error| Error::Refused(error.to_string()))?,
+                };
                 visit(Journalled {
                     stamp: &stamp,
                     mapping: &mapping,

@@ -176,7 +176,7 @@ impl Capture {
                 ..
             } => {
                 if assembler.first().and_then(|first| self.our_message(first)).is_some() {
-                    self.streams.set_ours(xid.0);
+                    self.streams.of(xid.0).ours = true;
                 }
                 self.hear(xid.0, prefix, content).await
             }
@@ -196,7 +196,7 @@ impl Capture {
             }
             Step::ChunkChange { xid, subxid, change } => {
                 let change = sent_again::narrow(&self.shared, assembler.first(), change);
-                let set = self.streams.open(xid.0);
+                let set = &mut self.streams.of(xid.0).open;
                 self.relations.push(set, &change, subxid.0).await?;
                 self.streams.spill_if_large(xid.0)
             }
@@ -350,18 +350,12 @@ impl Capture {
                 true,
             );
         }
-        (
-            kernel.stamp_local(
-                committed.end_lsn,
-                committed.commit_ts,
-                self.shared.stream.clock.monotonic(),
-            ),
-            false,
-        )
+        let now = self.shared.stream.clock.monotonic();
+        (kernel.stamp_local(committed.end_lsn, committed.commit_ts, now), false)
     }
 
     async fn small(&mut self, committed: &Committed, term: Option<u64>, set: ChangeSet) -> Result<(), Error> {
-        self.relations.check(&set).await?;
+        self.relations.check(&set)?;
         self.learn(&set);
         let (stamped, journalled) = self.stamp(committed, term);
         self.count(set.len());

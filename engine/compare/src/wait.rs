@@ -64,37 +64,24 @@ pub fn wait<'a>(shared: &'a Arc<Shared>, patience: Duration) -> BoxFuture<'a, Wa
             let all_known = positions.all_known(shared);
             let reports = reports(shared, &positions.known, deadline).await;
             let silent = silent(shared, &positions.known, &reports);
-            match judge::judge(&positions.known, all_known, &reports, &silent) {
-                Verdict::Done => {
-                    return Waited {
-                        done: true,
-                        reason: None,
-                        detail: None,
-                        behind: Vec::new(),
-                    };
+            let is_over = Instant::now() >= deadline || shared.shutdown.is_cancelled();
+            let (reason, detail, behind) = match judge::judge(&positions.known, all_known, &reports, &silent) {
+                Verdict::Done => (None, None, Vec::new()),
+                Verdict::Stands { detail, behind } => (Some(Reason::Stands), Some(detail), behind),
+                Verdict::NotYet { detail, behind } if is_over => (Some(Reason::Timeout), Some(detail), behind),
+                Verdict::NotYet { .. } => {
+                    // Peers may not have applied it yet, or no peer could be asked.
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    positions.heard_within(POLL_INTERVAL.min(left)).await;
+                    continue;
                 }
-                Verdict::Stands { detail, behind } => {
-                    return Waited {
-                        done: false,
-                        reason: Some(Reason::Stands),
-                        detail: Some(detail),
-                        behind,
-                    };
-                }
-                Verdict::NotYet { detail, behind } if Instant::now() >= deadline || shared.shutdown.is_cancelled() => {
-                    return Waited {
-                        done: false,
-                        reason: Some(Reason::Timeout),
-                        detail: Some(detail),
-                        behind,
-                    };
-                }
-                Verdict::NotYet { .. } => {}
-            }
-            // Peers may not have applied it yet, or no peer could be asked.
-            positions
-                .heard_within(POLL_INTERVAL.min(deadline.saturating_duration_since(Instant::now())))
-                .await;
+            };
+            return Waited {
+                done: reason.is_none(),
+                reason,
+                detail,
+                behind,
+            };
         }
     })
 }

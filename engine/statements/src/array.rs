@@ -7,6 +7,19 @@ use bytes::{BufMut, BytesMut};
 use postgres_types::{IsNull, ToSql, Type, to_sql_checked};
 use synapse_wal_types::PgTimestamp;
 
+/// A parameter with its type, for a statement that is not prepared.
+pub(crate) type Typed<'p> = (&'p (dyn ToSql + Sync), Type);
+
+/// Parameters that all have the same type.
+pub(crate) fn typed<T: ToSql + Sync>(values: &[T], ty: Type) -> Vec<Typed<'_>> {
+    values.iter().map(|value| (value as _, ty.clone())).collect()
+}
+
+/// The parameters of a prepared statement.
+pub(crate) fn bound<T: ToSql + Sync>(values: &[T]) -> Vec<&(dyn ToSql + Sync)> {
+    values.iter().map(|value| value as _).collect()
+}
+
 /// A column of a few thousand rows as `text[]` in the binary array format (`array_recv` in `arrayfuncs.c`). The bytes are
 /// neither checked nor escaped here; the server reads them in the session's client encoding.
 pub(crate) struct TextArray<'a>(pub(crate) Vec<Option<&'a [u8]>>);

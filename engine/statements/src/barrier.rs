@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use postgres_types::ToSql;
 use synapse_engine_replication::Barrier;
-use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{Client, Config, Socket};
+use tokio_postgres::{Client, Config};
 
 use crate::error::{Error, Result};
-use crate::session::{Options, SynchronousCommit, connect};
+use crate::session::{Options, SynchronousCommit, Tls, connect};
 use crate::transaction::{MARKER_SQL, MARKER_TYPES};
 
 /// A side session that commits barriers while an apply transaction is open.
@@ -22,12 +21,12 @@ impl BarrierSession {
     /// Connects. Commits of this session wait for the local flush and for nothing else. The flush is needed because a
     /// walsender sends only what is flushed; a synchronous standby must not delay the barrier. Barriers are messages
     /// with this `prefix`.
-    pub async fn connect<T>(config: &Config, tls: T, application_name: &str, prefix: &str) -> Result<BarrierSession>
-    where
-        T: MakeTlsConnect<Socket>,
-        T::Stream: Send + 'static,
-        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-    {
+    pub async fn connect(
+        config: &Config,
+        tls: impl Tls,
+        application_name: &str,
+        prefix: &str,
+    ) -> Result<BarrierSession> {
         let options = Options {
             application_name: application_name.to_owned(),
             // It takes no locks.

@@ -1,10 +1,11 @@
 //! The blockers of displaced rows, in `synapse.rivals`: rows in the table that exclude them.
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::{Hlc, KeyHash, Origin};
 use synapse_engine_plan::Table;
 
-use crate::displaced::{Which, hlc, json, key_hash, origin, wanted};
+use crate::array::Typed;
+use crate::displaced::{hlc, json, key_hash, origin, row_ids};
 use crate::error::{Error, Result};
 use crate::texts::Texts;
 use crate::transaction::Transaction;
@@ -44,27 +45,27 @@ impl Transaction<'_> {
     /// # Errors
     /// [`Error::Unreadable`], or what the server says.
     pub async fn blockers(&mut self, table: &Table, rows: &[KeyHash]) -> Result<Vec<Blocker>> {
-        let (_, rows) = wanted(Which::Rows(rows));
+        let rows = row_ids(rows);
         let client = self.enter().await?;
-        let doing = || Error::doing("read rivals of displaced rows");
-        let parameters: [(&(dyn ToSql + Sync), Type); 3] = [
+        let doing = Error::doing("read rivals of displaced rows");
+        let parameters: [Typed<'_>; 3] = [
             (&table.schema, Type::TEXT),
             (&table.name, Type::TEXT),
             (&rows, Type::BYTEA_ARRAY),
         ];
         let mut blockers = Vec::new();
-        for row in client.query_typed(RIVALS_SQL, &parameters).await.map_err(doing())? {
+        for row in client.query_typed(RIVALS_SQL, &parameters).await.map_err(doing)? {
             let key = |at: usize| {
-                let texts: Vec<String> = row.try_get(at).map_err(doing())?;
+                let texts: Vec<String> = row.try_get(at).map_err(doing)?;
                 Ok(texts.into_iter().map(|text| Some(text.into_bytes())).collect::<Texts>())
             };
             blockers.push(Blocker {
-                row: key_hash(row.try_get(0).map_err(doing())?)?,
-                blocker: key_hash(row.try_get(1).map_err(doing())?)?,
+                row: key_hash(row.try_get(0).map_err(doing)?)?,
+                blocker: key_hash(row.try_get(1).map_err(doing)?)?,
                 row_key: key(4)?,
                 blocker_key: key(5)?,
-                origin: origin(row.try_get(2).map_err(doing())?)?,
-                hlc: hlc(row.try_get(3).map_err(doing())?)?,
+                origin: origin(row.try_get(2).map_err(doing)?)?,
+                hlc: hlc(row.try_get(3).map_err(doing)?)?,
             });
         }
         self.leave();
@@ -76,20 +77,13 @@ impl Transaction<'_> {
     /// # Errors
     /// What the server says.
     pub async fn put_rivals(&mut self, table: &Table, blockers: &[Blocker]) -> Result<()> {
-        let client = self.enter().await?;
         let rows: Vec<&[u8]> = blockers.iter().map(|blocker| &blocker.row.0[..]).collect();
         let others: Vec<&[u8]> = blockers.iter().map(|blocker| &blocker.blocker.0[..]).collect();
         let origins: Vec<String> = blockers.iter().map(|blocker| blocker.origin.to_string()).collect();
         let times: Vec<String> = blockers.iter().map(|blocker| blocker.hlc.to_string()).collect();
-        let row_keys: Vec<String> = blockers
-            .iter()
-            .map(|blocker| json(&blocker.row_key).to_string())
-            .collect();
-        let rival_keys: Vec<String> = blockers
-            .iter()
-            .map(|blocker| json(&blocker.blocker_key).to_string())
-            .collect();
-        let parameters: [(&(dyn ToSql + Sync), Type); 8] = [
+        let row_keys: Vec<String> = blockers.iter().map(|blocker| json(&blocker.row_key)).collect();
+        let rival_keys: Vec<String> = blockers.iter().map(|blocker| json(&blocker.blocker_key)).collect();
+        let parameters: [Typed<'_>; 8] = [
             (&table.schema, Type::TEXT),
             (&table.name, Type::TEXT),
             (&rows, Type::BYTEA_ARRAY),
@@ -99,9 +93,8 @@ impl Transaction<'_> {
             (&origins, Type::TEXT_ARRAY),
             (&times, Type::TEXT_ARRAY),
         ];
-        let put = client.execute_typed(PUT_RIVALS_SQL, &parameters).await;
-        put.map_err(Error::doing("note rivals of displaced rows"))?;
-        self.leave();
+        self.run("note rivals of displaced rows", PUT_RIVALS_SQL, &parameters)
+            .await?;
         Ok(())
     }
 
@@ -112,16 +105,13 @@ impl Transaction<'_> {
     pub async fn remove_rivals(&mut self, table: &Table, pairs: &[(KeyHash, KeyHash)]) -> Result<u64> {
         let rows: Vec<&[u8]> = pairs.iter().map(|(row, _)| &row.0[..]).collect();
         let others: Vec<&[u8]> = pairs.iter().map(|(_, blocker)| &blocker.0[..]).collect();
-        let client = self.enter().await?;
-        let parameters: [(&(dyn ToSql + Sync), Type); 4] = [
+        let parameters: [Typed<'_>; 4] = [
             (&table.schema, Type::TEXT),
             (&table.name, Type::TEXT),
             (&rows, Type::BYTEA_ARRAY),
             (&others, Type::BYTEA_ARRAY),
         ];
-        let removed = client.execute_typed(REMOVE_RIVALS_SQL, &parameters).await;
-        let removed = removed.map_err(Error::doing("forget rivals of displaced rows"))?;
-        self.leave();
-        Ok(removed)
+        self.run("forget rivals of displaced rows", REMOVE_RIVALS_SQL, &parameters)
+            .await
     }
 }

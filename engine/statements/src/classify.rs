@@ -3,7 +3,7 @@
 use std::fmt;
 
 use synapse_wal_types::ErrorClass;
-use tokio_postgres::error::{DbError, ErrorPosition, Severity, SqlState};
+use tokio_postgres::error::{DbError, Severity, SqlState};
 
 /// What the applier does about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +39,6 @@ pub struct Refusal {
     pub column: Option<String>,
     /// The constraint concerned.
     pub constraint: Option<String>,
-    /// Where in the statement, in characters from 1.
-    pub position: Option<u32>,
 }
 
 impl Refusal {
@@ -55,10 +53,6 @@ impl Refusal {
             table: own(error.table()),
             column: own(error.column()),
             constraint: own(error.constraint()),
-            position: error.position().map(|at| match at {
-                ErrorPosition::Original(at) => *at,
-                ErrorPosition::Internal { position, .. } => *position,
-            }),
         }
     }
 

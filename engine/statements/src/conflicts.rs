@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::{Hlc, RowId, TableId, TxnId};
 use synapse_engine_plan::{Batch, Table};
 use tokio_postgres::{Client, Statement};
 
-use crate::array::TextArray;
+use crate::array::{TextArray, bound};
 use crate::classify::Refusal;
 use crate::error::{Error, Result};
 use crate::pipeline::Pipeline;
@@ -97,12 +97,9 @@ impl<'a> Transaction<'_> {
     /// # Errors
     /// What the server says.
     pub async fn unlog_conflicts(&mut self, ids: &[i64]) -> Result<()> {
-        let client = self.enter().await?;
         let sql = "DELETE FROM synapse.conflict_log WHERE id = ANY ($1)";
-        let parameters: [(&(dyn ToSql + Sync), Type); 1] = [(&ids, Type::INT8_ARRAY)];
-        let deleted = client.execute_typed(sql, &parameters).await;
-        deleted.map_err(Error::doing("log conflicts again"))?;
-        self.leave();
+        self.run("log conflicts again", sql, &[(&ids, Type::INT8_ARRAY)])
+            .await?;
         Ok(())
     }
 
@@ -145,8 +142,7 @@ impl<'a> Transaction<'_> {
 
 async fn insert(client: Arc<Client>, statement: Statement, arrays: Vec<TextArray<'_>>) -> Result<Vec<i64>> {
     let doing = Error::doing("log conflicts");
-    let parameters: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| array as _).collect();
-    let rows = client.query(&statement, &parameters).await.map_err(doing)?;
+    let rows = client.query(&statement, &bound(&arrays)).await.map_err(doing)?;
     rows.iter().map(|row| row.try_get(0).map_err(doing)).collect()
 }
 

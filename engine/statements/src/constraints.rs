@@ -5,7 +5,7 @@ use std::sync::Arc;
 use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
-use tokio_postgres::{Client, Row, ToStatement};
+use tokio_postgres::{Client, Row, Statement};
 
 use crate::error::{Error, Result};
 use crate::shape::Shape;
@@ -103,36 +103,25 @@ WHERE cs.nspname = $1::text AND c.relname = $2::text AND a.attnum > 0 AND NOT a.
 ORDER BY a.attnum";
 
 impl Constraints {
-    /// Reads the constraints in a session of [`crate::connect`]. This takes one statement for the key, one for the
-    /// constraints, and one more if there are any. A partition has constraints of its own. Invalid indexes do not
-    /// count.
+    /// Reads the constraints with the prepared [`CONSTRAINTS_SQL`], and with [`ATTRIBUTES_SQL`] if there are any. A
+    /// partition has constraints of its own. Invalid indexes do not count.
     ///
     /// # Errors
-    /// [`Error::NoKeyIndex`]; [`Error::UnknownColumn`] when the catalogue has changed since the table was read; or what
-    /// the server says.
-    pub async fn read(client: &Client, table: &Table) -> Result<Constraints> {
-        let shape = match table.has_key() {
-            true => Shape::read(client, table).await?,
-            false => Shape::keyless(),
-        };
-        Constraints::ask(client, CONSTRAINTS_SQL, ATTRIBUTES_SQL, (table, shape)).await
-    }
-
-    /// As [`Self::read`], with [`CONSTRAINTS_SQL`] and [`ATTRIBUTES_SQL`] as text or as prepared statements.
-    pub(crate) async fn ask<S: ToStatement + ?Sized>(
+    /// [`Error::UnknownColumn`] when the catalogue has changed since the table was read, or what the server says.
+    pub(crate) async fn ask(
         client: &Client,
-        constraints: &S,
-        attributes: &S,
+        constraints: &Statement,
+        attributes: &Statement,
         (table, shape): (&Table, Shape),
     ) -> Result<Constraints> {
-        let doing = || Error::doing("read a table's constraints");
+        let doing = Error::doing("read a table's constraints");
         let rows = client
             .query(constraints, &[&table.schema, &table.name, &shape.index])
             .await
-            .map_err(doing())?;
+            .map_err(doing)?;
         let mut all: Vec<Constraint> = Vec::new();
         for row in &rows {
-            let (constraint, element) = constraint(table, row).map_err(doing())?;
+            let (constraint, element) = constraint(table, row).map_err(doing)?;
             match all.last_mut().filter(|last| last.name == constraint.name) {
                 Some(last) => last.elements.push(element),
                 None => all.push(Constraint {
@@ -146,19 +135,6 @@ impl Constraints {
             false => read_attributes(client, attributes, table).await?,
         };
         Ok(Constraints { all, attributes, shape })
-    }
-
-    /// Whether the table has no constraints besides its key.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-
-    /// Whether any constraint is deferrable. The server does not enforce deferrable constraints in apply sessions, so
-    /// the applier must look for rows that exclude each other before it writes.
-    #[must_use]
-    pub fn any_deferrable(&self) -> bool {
-        self.all.iter().any(|constraint| constraint.deferrable)
     }
 
     /// Whether any of the constraints may depend on `column`.
@@ -207,17 +183,14 @@ fn constraint(table: &Table, row: &Row) -> std::result::Result<(Constraint, Elem
     Ok((constraint, element))
 }
 
-async fn read_attributes<S: ToStatement + ?Sized>(client: &Client, sql: &S, table: &Table) -> Result<Vec<Attribute>> {
-    let doing = || Error::doing("read a table's columns");
-    let rows = client
-        .query(sql, &[&table.schema, &table.name])
-        .await
-        .map_err(doing())?;
+async fn read_attributes(client: &Client, sql: &Statement, table: &Table) -> Result<Vec<Attribute>> {
+    let doing = Error::doing("read a table's columns");
+    let rows = client.query(sql, &[&table.schema, &table.name]).await.map_err(doing)?;
     let mut attributes = Vec::with_capacity(rows.len());
     for row in &rows {
-        let name: String = row.try_get(0).map_err(doing())?;
-        let generated: String = row.try_get(1).map_err(doing())?;
-        let expression: Option<String> = row.try_get(2).map_err(doing())?;
+        let name: String = row.try_get(0).map_err(doing)?;
+        let generated: String = row.try_get(1).map_err(doing)?;
+        let expression: Option<String> = row.try_get(2).map_err(doing)?;
         let source = match (generated.as_str(), expression) {
             ("", _) => Source::Written,
             ("s", Some(expression)) => Source::Stored(expression),

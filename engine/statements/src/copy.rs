@@ -5,14 +5,13 @@ use futures_util::{SinkExt, Stream, TryStreamExt};
 use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
-use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{Client, Config, Socket};
+use tokio_postgres::{Client, Config};
 
 use crate::error::{Error, Result};
 use crate::name::relation;
 use crate::owner::{Until, act_as_ourselves, act_as_owner};
 use crate::render;
-use crate::session::{Options, connect};
+use crate::session::{Options, Tls, connect};
 
 /// The tables that hold the displaced rows of a user table. They are copied from the same snapshot as that table. From
 /// another snapshot, a row that was displaced or came back in between would be missing, or exist twice.
@@ -60,12 +59,7 @@ pub struct CopySource {
 impl CopySource {
     /// Connects, and opens a transaction that sees what `snapshot` sees. The session that exported the snapshot must
     /// still be open during this call. It may end afterwards.
-    pub async fn connect<T>(config: &Config, tls: T, options: &Options, snapshot: &str) -> Result<CopySource>
-    where
-        T: MakeTlsConnect<Socket>,
-        T::Stream: Send + 'static,
-        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-    {
+    pub async fn connect(config: &Config, tls: impl Tls, options: &Options, snapshot: &str) -> Result<CopySource> {
         let client = connect(config, tls, options).await?;
         let name = escape_literal(snapshot);
         let sql = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {name}");
@@ -124,12 +118,7 @@ pub struct Filled<'t> {
 impl CopyTarget {
     /// Connects and sets up the session. `options` should make commits wait for the flush, because a table that counts
     /// as copied must survive a crash.
-    pub async fn connect<T>(config: &Config, tls: T, options: &Options) -> Result<CopyTarget>
-    where
-        T: MakeTlsConnect<Socket>,
-        T::Stream: Send + 'static,
-        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-    {
+    pub async fn connect(config: &Config, tls: impl Tls, options: &Options) -> Result<CopyTarget> {
         let client = connect(config, tls, options).await?;
         let settings = "SET session_replication_role = replica; SET row_security = off";
         let doing = Error::doing("set up a copy session");

@@ -8,11 +8,12 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::TableId;
 use synapse_engine_plan::Table;
 use tokio_postgres::{Client, Statement};
 
+use crate::array::bound;
 use crate::error::{Error, Result};
 use crate::sentinels::{Parsed, Sentinels};
 
@@ -71,9 +72,8 @@ impl Written {
 
 /// Fails with [`Error::Altered`] if one of the tables has another definition now.
 pub(crate) async fn check(client: Arc<Client>, statement: Statement, written: [Vec<String>; 3]) -> Result<()> {
-    let parameters: Vec<&(dyn ToSql + Sync)> = written.iter().map(|column| column as &(dyn ToSql + Sync)).collect();
     let doing = Error::doing("look whether tables were altered");
-    match client.execute(&statement, &parameters).await.map_err(doing) {
+    match client.execute(&statement, &bound(&written)).await.map_err(doing) {
         Ok(_) => Ok(()),
         Err(Error::Refused { refusal, .. }) if refusal.code() == "22P02" => Err(Error::Altered),
         Err(error) => Err(error),

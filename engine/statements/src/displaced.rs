@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use serde_json::Value;
-use synapse_engine_change::Value as Cell;
 use synapse_engine_identity::{ColumnId, Hlc, KeyHash, Origin};
 use synapse_engine_plan::Table;
 use tokio_postgres::{Client, Row};
 
-use crate::array::TextArray;
+use crate::array::{TextArray, Typed, typed};
 use crate::error::{Error, Result};
 use crate::excluders::key_of;
 use crate::render::{DisplacedSql, displaced, put_displaced};
 use crate::rows::cut;
-use crate::texts::{Raw, Texts};
+use crate::texts::{Texts, read_texts, texts_of};
 use crate::transaction::Transaction;
 
 /// A displaced row. It is in its table on no node, and is kept in `synapse.displaced`.
@@ -69,17 +68,17 @@ pub struct DisplacedState {
 /// # Errors
 /// [`Error::Unreadable`], or what the server says.
 pub async fn read_apart(client: &Client) -> Result<DisplacedState> {
-    let doing = || Error::doing("read which rows are displaced");
+    let doing = Error::doing("read which rows are displaced");
     let sql = "SELECT table_schema, table_name, row_id, NULL::bytea FROM synapse.displaced UNION ALL \
                SELECT table_schema, table_name, row_id, rival_id FROM synapse.rivals";
     let mut apart = DisplacedState::default();
-    for row in client.query_typed(sql, &[]).await.map_err(doing())? {
+    for row in client.query_typed(sql, &[]).await.map_err(doing)? {
         let named = NamedRow {
-            schema: row.try_get(0).map_err(doing())?,
-            table: row.try_get(1).map_err(doing())?,
-            row: key_hash(row.try_get(2).map_err(doing())?)?,
+            schema: row.try_get(0).map_err(doing)?,
+            table: row.try_get(1).map_err(doing)?,
+            row: key_hash(row.try_get(2).map_err(doing)?)?,
         };
-        match row.try_get::<_, Option<&[u8]>>(3).map_err(doing())? {
+        match row.try_get::<_, Option<&[u8]>>(3).map_err(doing)? {
             None => apart.displaced.push(named),
             Some(blocker) => apart.blockers.push((named, key_hash(blocker)?)),
         }
@@ -95,19 +94,8 @@ impl Transaction<'_> {
     /// # Errors
     /// [`Error::Unreadable`], or what the server says.
     pub async fn displaced(&mut self, table: &Table, which: Which<'_>) -> Result<Vec<Displaced>> {
-        let DisplacedSql { read, columns } = displaced(table, true);
-        let (all, rows) = wanted(which);
         let client = self.enter().await?;
-        let parameters: [(&(dyn ToSql + Sync), Type); 4] = [
-            (&table.schema, Type::TEXT),
-            (&table.name, Type::TEXT),
-            (&all, Type::BOOL),
-            (&rows, Type::BYTEA_ARRAY),
-        ];
-        let doing = Error::doing("read displaced rows");
-        let answer = client.query_typed(&read, &parameters).await.map_err(doing)?;
-        let kept = answer.iter().map(|row| kept(table, &columns, row));
-        let kept = kept.collect::<Result<Vec<_>>>()?;
+        let kept = read(&client, table, which, displaced(table, true), "read displaced rows").await?;
         self.leave();
         Ok(kept)
     }
@@ -146,17 +134,13 @@ impl Transaction<'_> {
     /// What the server says.
     pub async fn remove_displaced(&mut self, table: &Table, rows: &[KeyHash]) -> Result<u64> {
         let sql = "DELETE FROM synapse.displaced WHERE table_schema = $1 AND table_name = $2 AND row_id = ANY ($3)";
-        let (_, rows) = wanted(Which::Rows(rows));
-        let client = self.enter().await?;
-        let parameters: [(&(dyn ToSql + Sync), Type); 3] = [
+        let rows = row_ids(rows);
+        let parameters: [Typed<'_>; 3] = [
             (&table.schema, Type::TEXT),
             (&table.name, Type::TEXT),
             (&rows, Type::BYTEA_ARRAY),
         ];
-        let removed = client.execute_typed(sql, &parameters).await;
-        let removed = removed.map_err(Error::doing("take rows out of the displaced ones"))?;
-        self.leave();
-        Ok(removed)
+        self.run("take rows out of the displaced ones", sql, &parameters).await
     }
 }
 
@@ -166,19 +150,13 @@ async fn put(client: &Arc<Client>, table: &Table, sql: &str, rows: &[&Displaced]
     let ids: Vec<&[u8]> = rows.iter().map(|row| &row.row.0[..]).collect();
     let origins: Vec<String> = rows.iter().map(|row| row.origin.to_string()).collect();
     let times: Vec<String> = rows.iter().map(|row| row.hlc.to_string()).collect();
-    let blockers = rows.iter().map(|row| {
-        row.blockers
-            .iter()
-            .map(|key| object(table, key))
-            .collect::<Value>()
-            .to_string()
-    });
-    let blockers: Vec<String> = blockers.collect();
+    let objects = |row: &&Displaced| Value::from_iter(row.blockers.iter().map(|key| object(table, key)));
+    let blockers: Vec<String> = rows.iter().map(|row| objects(row).to_string()).collect();
     let keys = (0..table.key.len()).map(|at| TextArray(rows.iter().map(|row| row.key[at].as_deref()).collect()));
     let width = rows.first().map_or(0, |row| row.image.len());
     let image = (0..width).map(|at| TextArray(rows.iter().map(|row| row.image[at].1.as_deref()).collect()));
     let texts: Vec<TextArray<'_>> = keys.chain(image).collect();
-    let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> = vec![
+    let mut parameters: Vec<Typed<'_>> = vec![
         (&table.schema, Type::TEXT),
         (&table.name, Type::TEXT),
         (&ids, Type::BYTEA_ARRAY),
@@ -186,47 +164,53 @@ async fn put(client: &Arc<Client>, table: &Table, sql: &str, rows: &[&Displaced]
         (&times, Type::TEXT_ARRAY),
         (&blockers, Type::TEXT_ARRAY),
     ];
-    parameters.extend(
-        texts
-            .iter()
-            .map(|array| (array as &(dyn ToSql + Sync), Type::TEXT_ARRAY)),
-    );
+    parameters.extend(typed(&texts, Type::TEXT_ARRAY));
     let put = client.execute_typed(sql, &parameters).await;
     put.map(|_| ()).map_err(Error::doing("keep displaced rows"))
 }
 
+async fn read(
+    client: &Client,
+    table: &Table,
+    which: Which<'_>,
+    sql: DisplacedSql,
+    action: &'static str,
+) -> Result<Vec<Displaced>> {
+    let DisplacedSql { read, columns } = sql;
+    let (all, rows) = match which {
+        Which::All => (true, Vec::new()),
+        Which::Rows(rows) => (false, row_ids(rows)),
+    };
+    let parameters: [Typed<'_>; 4] = [
+        (&table.schema, Type::TEXT),
+        (&table.name, Type::TEXT),
+        (&all, Type::BOOL),
+        (&rows, Type::BYTEA_ARRAY),
+    ];
+    let answer = client.query_typed(&read, &parameters).await;
+    let answer = answer.map_err(Error::doing(action))?;
+    answer.iter().map(|row| kept(table, &columns, row)).collect()
+}
+
 /// Reads a row of the answer: id, origin, time, which columns the image has, then the key and the columns.
 fn kept(table: &Table, columns: &[ColumnId], row: &Row) -> Result<Displaced> {
-    let doing = || Error::doing("read displaced rows");
-    let there: Vec<bool> = row.try_get(3).map_err(doing())?;
-    let text = |at: usize| {
-        row.try_get::<_, Option<Raw>>(at)
-            .map(|text| text.map(|raw| raw.0))
-            .map_err(doing())
-    };
-    let first = 4 + table.key.len();
-    let key = (4..first).map(text).collect::<Result<Texts>>()?;
-    let mut image = Vec::with_capacity(columns.len());
-    for (at, (id, there)) in columns.iter().zip(there).enumerate() {
-        if there {
-            image.push((*id, text(first + at)?));
-        }
-    }
+    let doing = Error::doing("read displaced rows");
+    let there: Vec<bool> = row.try_get(3).map_err(doing)?;
+    let mut key = read_texts(row, 4..4 + table.key.len() + columns.len()).map_err(doing)?;
+    let values = columns.iter().copied().zip(key.split_off(table.key.len()));
+    let image = values.zip(there).filter_map(|(value, there)| there.then_some(value));
     Ok(Displaced {
-        row: key_hash(row.try_get(0).map_err(doing())?)?,
-        origin: origin(row.try_get(1).map_err(doing())?)?,
-        hlc: hlc(row.try_get(2).map_err(doing())?)?,
+        row: key_hash(row.try_get(0).map_err(doing)?)?,
+        origin: origin(row.try_get(1).map_err(doing)?)?,
+        hlc: hlc(row.try_get(2).map_err(doing)?)?,
         blockers: Vec::new(),
         key,
-        image,
+        image: image.collect(),
     })
 }
 
-pub(crate) fn wanted(which: Which<'_>) -> (bool, Vec<&[u8]>) {
-    match which {
-        Which::All => (true, Vec::new()),
-        Which::Rows(rows) => (false, rows.iter().map(|row| &row.0[..]).collect()),
-    }
+pub(crate) fn row_ids(rows: &[KeyHash]) -> Vec<&[u8]> {
+    rows.iter().map(|row| &row.0[..]).collect()
 }
 
 fn image_bytes(row: &Displaced) -> usize {
@@ -258,8 +242,8 @@ pub(crate) fn hlc(micros: i64) -> Result<Hlc> {
 }
 
 /// The texts of a key as a JSON array, without column names.
-pub(crate) fn json(key: &Texts) -> Value {
-    key.iter().map(text).collect()
+pub(crate) fn json(key: &Texts) -> String {
+    Value::from_iter(key.iter().map(text)).to_string()
 }
 
 /// A key as a JSON object with column names, for people.
@@ -282,28 +266,11 @@ pub async fn displaced_texts(
     key: &synapse_engine_plan::Row<'_>,
     columns: &[ColumnId],
 ) -> Result<Option<Texts>> {
-    let text = |id: &ColumnId| match key[usize::from(id.0)] {
-        Cell::Text(text) | Cell::Binary(text) => Some(text.to_vec()),
-        Cell::Null | Cell::Unchanged => None,
+    let (rows, sql) = ([key_of(table, &texts_of(key, &table.key))], displaced(table, false));
+    let found = read(client, table, Which::Rows(&rows), sql, "read a displaced row").await?;
+    let Some(Displaced { image, .. }) = found.first() else {
+        return Ok(None);
     };
-    let row = key_of(table, &table.key.iter().map(text).collect());
-    let DisplacedSql { read, columns: all } = displaced(table, false);
-    let ids: [&[u8]; 1] = [&row.0];
-    let parameters: [(&(dyn ToSql + Sync), Type); 4] = [
-        (&table.schema, Type::TEXT),
-        (&table.name, Type::TEXT),
-        (&false, Type::BOOL),
-        (&&ids[..], Type::BYTEA_ARRAY),
-    ];
-    let rows = client.query_typed(&read, &parameters).await;
-    let rows = rows.map_err(Error::doing("read a displaced row"))?;
-    let Some(found) = rows.first() else { return Ok(None) };
-    let image = kept(table, &all, found)?.image;
-    let value = |id: &ColumnId| {
-        image
-            .iter()
-            .find(|(column, _)| column == id)
-            .and_then(|(_, text)| text.clone())
-    };
+    let value = |id: &ColumnId| image.iter().find(|(column, _)| column == id)?.1.clone();
     Ok(Some(columns.iter().map(value).collect()))
 }

@@ -53,9 +53,7 @@ impl Transaction<'_> {
     /// Runs [`PAUSE`] or [`RESUME`], if the session wants that.
     pub(crate) async fn switch_domain_checks(&mut self, sql: &str) -> Result<()> {
         if self.session.domain_checks == DomainChecks::Paused {
-            let switched = self.enter().await?.batch_execute(sql).await;
-            switched.map_err(Error::doing("switch the checks of domains"))?;
-            self.leave();
+            self.run_batch("switch the checks of domains", sql).await?;
         }
         Ok(())
     }

@@ -237,24 +237,9 @@ impl Error {
     /// The server's error, if it is one.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
-        match self {
-            Error::Refused { refusal, .. } => Some(refusal),
-            Error::Unreached { .. }
-            | Error::Lost { .. }
-            | Error::CommitUnknown { .. }
-            | Error::OriginBusy { .. }
-            | Error::NoKeyIndex { .. }
-            | Error::UnknownColumn { .. }
-            | Error::NotVisible
-            | Error::Altered
-            | Error::Unreadable { .. }
-            | Error::MissingValues { .. }
-            | Error::NoRow { .. }
-            | Error::BinaryValue { .. }
-            | Error::NoValue { .. }
-            | Error::UnknownRow { .. }
-            | Error::Replay { .. }
-            | Error::Failed => None,
-        }
+        let Error::Refused { refusal, .. } = self else {
+            return None;
+        };
+        Some(refusal)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
-use synapse_engine_plan::{Batch, Exact, MissingValues, Row, RowTarget, Scope, Table, Values};
+use synapse_engine_plan::{Batch, Exact, Row, RowTarget, Scope, Table, Values};
 use tokio_postgres::Statement;
 
 use crate::error::{Error, Result};
@@ -130,12 +130,20 @@ impl<'a> Transaction<'_> {
         let mut groups = Groups::default();
         let (mut missing, mut absent) = (Vec::new(), Vec::new());
         for exact in exacts {
-            let there = self.locked.get(&exact.row).copied().unwrap_or(false);
+            let there = self.is_there(exact.row);
             if exact.write.needs_row() && !there {
                 absent.push(exact.row);
             }
-            if let Err(values) = sort(exact, there, values, scope, &mut groups) {
-                missing.push(values);
+            // A row that was absent when it was locked is not deleted. If it has appeared since, the verdict did not
+            // know it, and the re-check at the marker finds it.
+            match RowTarget::of(exact, there, values, scope) {
+                Ok(RowTarget::Gone) if there => {
+                    let (table, values) = (&exact.table, exact.values.clone());
+                    groups.put(Op::DeleteLocked, table, table.key.clone(), exact.row, values);
+                }
+                Ok(RowTarget::AsItIs | RowTarget::Gone) => {}
+                Ok(RowTarget::Alive(row)) => put_live(exact, there, row, &mut groups),
+                Err(values) => missing.push(values),
             }
         }
         if !missing.is_empty() {
@@ -211,32 +219,6 @@ impl<'a> Transaction<'_> {
         }
         Ok(written)
     }
-}
-
-/// Puts a row into the group of the operation that it needs. A row that was absent when it was locked is not deleted.
-/// If it has appeared since, the verdict did not know it, and the re-check at the marker finds it.
-fn sort<'a>(
-    exact: &Exact<'a>,
-    there: bool,
-    values: &Values<'a>,
-    scope: Scope,
-    groups: &mut Groups<'a>,
-) -> std::result::Result<(), MissingValues> {
-    let table = &exact.table;
-    match RowTarget::of(exact, there, values, scope)? {
-        RowTarget::Gone if there => {
-            groups.put(
-                Op::DeleteLocked,
-                table,
-                table.key.clone(),
-                exact.row,
-                exact.values.clone(),
-            );
-        }
-        RowTarget::AsItIs | RowTarget::Gone => {}
-        RowTarget::Alive(row) => put_live(exact, there, row, groups),
-    }
-    Ok(())
 }
 
 fn put_live<'a>(exact: &Exact<'a>, there: bool, mut row: Row<'a>, groups: &mut Groups<'a>) {

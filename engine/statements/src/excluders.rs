@@ -3,17 +3,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use postgres_types::ToSql;
 use synapse_engine_identity::{ColumnId, KeyHash, RowId};
 use synapse_engine_plan::{Row, Table};
 use tokio_postgres::{Client, Statement};
 
-use crate::array::TextArray;
+use crate::array::{TextArray, bound};
 use crate::constraints::{Constraint, Constraints};
 use crate::error::{Error, Result};
 use crate::render::{answered, sent};
-use crate::rows::{bytes_of, cut, row_bytes};
-use crate::texts::{Raw, Texts};
+use crate::rows::{bytes_of, cut, place, row_bytes};
+use crate::texts::{Texts, read_texts};
 use crate::transaction::Transaction;
 
 /// What excludes the images that were asked about. Two rows that exclude each other through two constraints are listed
@@ -67,7 +66,8 @@ impl Transaction<'_> {
     /// [`crate::Session::forget_tables`].
     ///
     /// # Errors
-    /// As [`Constraints::read`].
+    /// [`Error::NoKeyIndex`]; [`Error::UnknownColumn`] when the catalogue has changed since the table was read; or what
+    /// the server says.
     pub async fn constraints(&mut self, table: &Arc<Table>) -> Result<Arc<Constraints>> {
         let client = self.enter().await?;
         // The server prints and parses index expressions under the search path of the session.
@@ -88,7 +88,7 @@ impl Transaction<'_> {
     /// from one batch.
     ///
     /// # Errors
-    /// [`Error::NoValue`] when an image lacks a column; as [`Constraints::read`]; or what the server says.
+    /// [`Error::NoValue`] when an image lacks a column; as [`Self::constraints`]; or what the server says.
     pub async fn excluders(&mut self, table: &Arc<Table>, images: &[Row<'_>]) -> Result<Exclusions> {
         let mut found = Exclusions::default();
         let client = self.enter().await?;
@@ -124,16 +124,15 @@ async fn ask_standing(
     images: &[Row<'_>],
     found: &mut Exclusions,
 ) -> Result<()> {
-    let doing = || Error::doing("ask which existing rows conflict with others");
+    let doing = Error::doing("ask which existing rows conflict with others");
     let columns = answered(table);
     for part in cut(images.iter().map(row_bytes)) {
         let arrays = arrays(table, constraint, &images[part.clone()])?;
-        for row in client.query(statement, &bound(&arrays)).await.map_err(doing())? {
-            let texts = (1..=columns.len()).map(|at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0)));
-            let texts = texts.collect::<std::result::Result<Texts, tokio_postgres::Error>>();
-            let values: Vec<_> = columns.iter().copied().zip(texts.map_err(doing())?).collect();
+        for row in client.query(statement, &bound(&arrays)).await.map_err(doing)? {
+            let texts = read_texts(&row, 1..1 + columns.len()).map_err(doing)?;
+            let values: Vec<_> = columns.iter().copied().zip(texts).collect();
             found.standing.push(Exclusion {
-                image: part.start + place(row.try_get(0).map_err(doing())?, part.len()),
+                image: part.start + place(row.try_get(0).map_err(doing)?, part.len()),
                 other: standing_row(table, values),
                 constraint: Arc::clone(&constraint.name),
             });
@@ -150,14 +149,14 @@ async fn ask_apart(
     images: &[Row<'_>],
     found: &mut Exclusions,
 ) -> Result<()> {
-    let doing = || Error::doing("ask which displaced and new rows exclude each other");
+    let doing = Error::doing("ask which displaced and new rows exclude each other");
     let arrays = arrays(table, constraint, images)?;
-    client.batch_execute(BY_HASH).await.map_err(doing())?;
-    let rows = client.query(statement, &bound(&arrays)).await.map_err(doing())?;
-    client.batch_execute(BY_INDEX).await.map_err(doing())?;
+    client.batch_execute(BY_HASH).await.map_err(doing)?;
+    let rows = client.query(statement, &bound(&arrays)).await.map_err(doing)?;
+    client.batch_execute(BY_INDEX).await.map_err(doing)?;
     for row in rows {
-        let image = place(row.try_get(0).map_err(doing())?, images.len());
-        let other: Option<i64> = row.try_get(1).map_err(doing())?;
+        let image = place(row.try_get(0).map_err(doing)?, images.len());
+        let other: Option<i64> = row.try_get(1).map_err(doing)?;
         let constraint = Arc::clone(&constraint.name);
         match other {
             Some(number) => found.images.push(Exclusion {
@@ -167,7 +166,7 @@ async fn ask_apart(
             }),
             None => found.displaced.push(Exclusion {
                 image,
-                other: crate::displaced::key_hash(row.try_get(2).map_err(doing())?)?,
+                other: crate::displaced::key_hash(row.try_get(2).map_err(doing)?)?,
                 constraint,
             }),
         }
@@ -183,25 +182,9 @@ fn arrays<'a>(table: &Table, constraint: &Constraint, images: &[Row<'a>]) -> Res
     sent(table, constraint).iter().map(array).collect()
 }
 
-fn bound<'p>(arrays: &'p [TextArray<'_>]) -> Vec<&'p (dyn ToSql + Sync)> {
-    arrays.iter().map(|array| array as _).collect()
-}
-
-/// Turns a number that counts from 1 into an index.
-fn place(number: i64, count: usize) -> usize {
-    let place = usize::try_from(number).ok().and_then(|n| n.checked_sub(1));
-    place
-        .filter(|place| *place < count)
-        .expect("the server answers with the numbers of the images sent")
-}
-
 fn standing_row(table: &Table, values: Vec<(ColumnId, Option<Vec<u8>>)>) -> StandingRow {
     let of = |id: &ColumnId| values.iter().find(|(column, _)| column == id);
-    let key: Texts = table
-        .key
-        .iter()
-        .map(|id| of(id).and_then(|(_, text)| text.clone()))
-        .collect();
+    let key: Texts = table.key.iter().map(|id| of(id)?.1.clone()).collect();
     let row = RowId {
         table: table.id,
         key: key_of(table, &key),

@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
-use synapse_engine_plan::{DisplacedRow, ExclusionOutcome, Row, Table};
+use synapse_engine_plan::{ExclusionOutcome, Row, Table};
 
 use crate::Whole;
 use crate::blockers::Blocker;
@@ -15,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::exact::Group;
 use crate::execute::carried;
 use crate::render::Op;
-use crate::texts::Texts;
+use crate::texts::texts_of;
 use crate::transaction::Transaction;
 
 /// Rows grouped by the columns that are written.
@@ -58,26 +57,17 @@ impl<'a> Transaction<'_> {
         }
         let key = |row: &RowId| {
             let (_, values) = keys.get(row).ok_or(Error::UnknownRow { row: *row })?;
-            Ok(key_of(table, values))
+            Ok(texts_of(values, &table.key))
         };
         let displaced = outcome.displaced.iter().map(|loser| {
-            let DisplacedRow {
-                row,
-                image,
-                last,
-                blockers,
-                ..
-            } = loser;
+            let image = loser.image.values();
             Ok(Displaced {
-                row: row.key,
-                key: key(row)?,
-                image: image
-                    .values()
-                    .map(|(id, text)| (id, text.map(<[u8]>::to_vec)))
-                    .collect(),
-                origin: last.origin,
-                hlc: last.hlc,
-                blockers: blockers.iter().map(&key).collect::<Result<_>>()?,
+                row: loser.row.key,
+                key: key(&loser.row)?,
+                image: image.map(|(id, text)| (id, text.map(<[u8]>::to_vec))).collect(),
+                origin: loser.last.origin,
+                hlc: loser.last.hlc,
+                blockers: loser.blockers.iter().map(&key).collect::<Result<_>>()?,
             })
         });
         let displaced = displaced.collect::<Result<Vec<_>>>()?;
@@ -137,11 +127,7 @@ impl<'a> Transaction<'_> {
     }
 
     async fn say(&mut self, sql: &'static str) -> Result<()> {
-        let client = self.enter().await?;
-        let said = client.batch_execute(sql).await;
-        said.map_err(Error::doing("write rows that exclude each other"))?;
-        self.leave();
-        Ok(())
+        self.run_batch("write rows that exclude each other", sql).await
     }
 }
 
@@ -183,12 +169,4 @@ fn put<'a>(groups: &mut Alike<'a>, columns: Vec<ColumnId>, row: (RowId, Row<'a>)
         Some((_, rows)) => rows.push(row),
         None => groups.push((columns, vec![row])),
     }
-}
-
-fn key_of(table: &Table, row: &Row<'_>) -> Texts {
-    let text = |id: &ColumnId| match row[usize::from(id.0)] {
-        Value::Text(text) | Value::Binary(text) => Some(text.to_vec()),
-        Value::Null | Value::Unchanged => None,
-    };
-    table.key.iter().map(text).collect()
 }

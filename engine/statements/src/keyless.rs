@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{KeylessStep, Row, Table};
 use synapse_wal_types::Xid;
 
-use crate::array::Text;
+use crate::array::{Text, typed};
 use crate::error::{Error, Result};
 use crate::execute::{Executed, carried};
 use crate::late;
@@ -65,10 +65,7 @@ impl Transaction<'_> {
     }
 
     async fn change_one(&self, sql: &str, values: &[Text<'_>]) -> Result<bool> {
-        let parameters: Vec<(&(dyn ToSql + Sync), Type)> = values
-            .iter()
-            .map(|value| (value as &(dyn ToSql + Sync), Type::TEXT))
-            .collect();
+        let parameters = typed(values, Type::TEXT);
         let changed = self.session.client.execute_typed(sql, &parameters).await;
         Ok(changed.map_err(Error::doing("change a row of a table without a key"))? > 0)
     }

@@ -1,4 +1,4 @@
-//! Names and types as they stand in SQL.
+//! Names and types as SQL has them.
 
 use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
@@ -6,17 +6,26 @@ use synapse_engine_plan::{Table, TableColumn};
 
 /// The table with its schema.
 pub(crate) fn relation(table: &Table) -> String {
-    format!(
-        "{}.{}",
-        escape_identifier(&table.schema),
-        escape_identifier(&table.name)
-    )
+    qualified(&table.schema, &table.name)
+}
+
+pub(crate) fn qualified(schema: &str, name: &str) -> String {
+    format!("{}.{}", escape_identifier(schema), escape_identifier(name))
 }
 
 /// A list of columns.
 pub(crate) fn list(table: &Table, columns: &[ColumnId]) -> String {
-    let names: Vec<String> = columns.iter().map(|c| escape_identifier(&table.at(*c).name)).collect();
-    names.join(", ")
+    commas(columns.iter().map(|c| escape_identifier(&table.at(*c).name)))
+}
+
+/// A list of expressions.
+pub(crate) fn commas(items: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(items).join(", ")
+}
+
+/// An array of these expressions, as `text[]`.
+pub(crate) fn text_array(elements: impl IntoIterator<Item = String>) -> String {
+    format!("ARRAY[{}]::text[]", commas(elements))
 }
 
 /// The type to which a value's text is cast to be compared. No constraint of a domain is checked for that.

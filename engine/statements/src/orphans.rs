@@ -8,12 +8,15 @@
 mod displaced;
 mod keep;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
+use tokio_postgres::Row;
 
-use crate::array::TextArray;
+use crate::array::{TextArray, Typed, typed};
 use crate::error::{Error, Result};
 use crate::foreign_key::{ENFORCING, ForeignKey, MARK, Marks};
-use crate::texts::{Raw, Texts};
+use crate::name::commas;
+use crate::rows::place;
+use crate::texts::{Texts, read_texts};
 use crate::transaction::Transaction;
 
 /// Values of the columns that a foreign key refers to.
@@ -125,12 +128,12 @@ impl Transaction<'_> {
         let mut found = Vec::new();
         for chunk in references.chunks(CHUNK) {
             let arrays = arrays(key, chunk);
-            let mut parameters = typed(&arrays);
+            let mut parameters = typed(&arrays, Type::TEXT_ARRAY);
             parameters.push((&*self.guard.ours, Type::OID_ARRAY));
             for row in client.query_typed(&sql, &parameters).await.map_err(doing)? {
                 let number: i64 = row.try_get(0).map_err(doing)?;
                 found.push(Orphaned {
-                    reference: chunk[place(number)].clone(),
+                    reference: chunk[place(number, chunk.len())].clone(),
                     local: row.try_get::<_, Option<bool>>(1).map_err(doing)?.unwrap_or(false),
                     forgotten: row.try_get::<_, Option<bool>>(2).map_err(doing)?.unwrap_or(false),
                     overwritten: row.try_get::<_, Option<bool>>(3).map_err(doing)?.unwrap_or(false),
@@ -156,7 +159,7 @@ impl Transaction<'_> {
         let names: Vec<&str> = tables.iter().map(|(_, name)| name.as_str()).collect();
         let rows = client.query(&statement, &[&schemas, &names]).await.map_err(doing)?;
         self.leave();
-        let read = |row: &tokio_postgres::Row| Ok((tables[place(row.try_get(0)?)].clone(), row.try_get(1)?));
+        let read = |row: &Row| Ok((tables[place(row.try_get(0)?, tables.len())].clone(), row.try_get(1)?));
         rows.iter().map(|row| read(row).map_err(doing)).collect()
     }
 
@@ -180,9 +183,8 @@ impl Transaction<'_> {
         let rows = client.query_typed(&sql, &[]).await.map_err(doing)?;
         client.batch_execute(OWN_PLANS).await.map_err(doing)?;
         self.leave();
-        rows.iter()
-            .map(|row| texts(row, 0, key.columns.len()).map_err(doing))
-            .collect()
+        let read = |row| read_texts(row, 0..key.columns.len()).map_err(doing);
+        rows.iter().map(read).collect()
     }
 
     /// Rows that have one of these references, with their values in `columns`: [`REFERRING_MAX`] at most.
@@ -197,25 +199,24 @@ impl Transaction<'_> {
     ) -> Result<Vec<OrphanRow>> {
         let wanted = columns.iter().map(|name| crate::foreign_key::text_of("c", name));
         let sql = format!(
-            "SELECT u.ord, n.nspname::text, r.relname::text, {} FROM {} JOIN {} AS c ON {} \
+            "SELECT u.ord, n.nspname::text, r.relname::text, {} FROM {} \
              JOIN pg_class r ON r.oid = c.tableoid JOIN pg_namespace n ON n.oid = r.relnamespace LIMIT {REFERRING_MAX}",
-            wanted.collect::<Vec<_>>().join(", "),
-            key.sent(1),
-            key.child.rows(),
-            key.child_refers_to_sent()
+            commas(wanted),
+            key.sent_with_children()
         );
         let doing = Error::doing("read rows whose foreign key refers to nothing");
+        let arrays = arrays(key, references);
+        let parameters = typed(&arrays, Type::TEXT_ARRAY);
         let client = self.enter().await?;
         client.batch_execute(ANY_PLAN).await.map_err(doing)?;
-        let arrays = arrays(key, references);
-        let rows = client.query_typed(&sql, &typed(&arrays)).await.map_err(doing)?;
+        let rows = client.query_typed(&sql, &parameters).await.map_err(doing)?;
         client.batch_execute(OWN_PLANS).await.map_err(doing)?;
         self.leave();
-        let read = |row: &tokio_postgres::Row| {
+        let read = |row: &Row| {
             Ok(OrphanRow {
-                at: place(row.try_get(0)?),
+                at: place(row.try_get(0)?, references.len()),
                 table: (row.try_get(1)?, row.try_get(2)?),
-                values: texts(row, 3, columns.len())?,
+                values: read_texts(row, 3..3 + columns.len())?,
             })
         };
         rows.iter().map(|row| read(row).map_err(doing)).collect()
@@ -228,19 +229,17 @@ fn arrays<'a>(key: &ForeignKey, references: &'a [Reference]) -> Vec<TextArray<'a
     (0..key.columns.len()).map(array).collect()
 }
 
-fn typed<'p>(arrays: &'p [TextArray<'_>]) -> Vec<(&'p (dyn ToSql + Sync), Type)> {
-    arrays
-        .iter()
-        .map(|array| (array as &(dyn ToSql + Sync), Type::TEXT_ARRAY))
-        .collect()
+/// The SQL expression for the values of a sent row, as `synapse.orphans` has them.
+fn refs(key: &ForeignKey) -> String {
+    let values = (0..key.columns.len()).map(|at| format!("u.c{at}"));
+    format!("jsonb_build_array({})", commas(values))
 }
 
-fn place(number: i64) -> usize {
-    let at = usize::try_from(number).ok().and_then(|n| n.checked_sub(1));
-    at.expect("the server answers with the numbers of the rows sent")
-}
-
-fn texts(row: &tokio_postgres::Row, first: usize, count: usize) -> std::result::Result<Texts, tokio_postgres::Error> {
-    let text = |at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0));
-    (first..first + count).map(text).collect()
+/// The parameters of a statement on `synapse.orphans`: the references, then the names of both tables and of the key.
+fn with_names<'p>(arrays: &'p [TextArray<'_>], key: &'p ForeignKey) -> Vec<Typed<'p>> {
+    let (parent, child) = (&key.parent, &key.child);
+    let names = [&parent.schema, &parent.name, &child.schema, &child.name, &key.name];
+    let mut parameters = typed(arrays, Type::TEXT_ARRAY);
+    parameters.extend(names.map(|name| (name as _, Type::TEXT)));
+    parameters
 }

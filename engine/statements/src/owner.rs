@@ -11,10 +11,11 @@
 
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_plan::{Owner, Table};
 use tokio_postgres::{Client, GenericClient};
 
+use crate::array::Typed;
 use crate::error::{Error, Result};
 use crate::pipeline::Pipeline;
 use crate::transaction::Transaction;
@@ -59,8 +60,7 @@ impl Guise {
         let local = until == Until::Commit;
         // Both are set in one message to the server, because the next statement may be sent before the answer comes.
         let sql = "SELECT set_config('role', $1, $3), set_config('search_path', $2, $3)";
-        let parameters: [(&(dyn ToSql + Sync), Type); 3] =
-            [(&role, Type::TEXT), (&path, Type::TEXT), (&local, Type::BOOL)];
+        let parameters: [Typed<'_>; 3] = [(&role, Type::TEXT), (&path, Type::TEXT), (&local, Type::BOOL)];
         let done = client.query_typed(sql, &parameters).await;
         done.map(drop).map_err(Error::doing("act as a table's owner"))
     }

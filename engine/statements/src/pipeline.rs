@@ -31,16 +31,10 @@ impl<'p, T> Pipeline<'p, T> {
     /// Sends a statement.
     pub(crate) async fn send(&mut self, statement: impl Future<Output = Result<T>> + Send + 'p) {
         let mut pending: Pending<'p, T> = Box::pin(statement);
-        let slot = poll_fn(|context| {
-            Poll::Ready(match pending.as_mut().poll(context) {
-                Poll::Ready(answer) => Some(answer),
-                Poll::Pending => None,
-            })
-        })
-        .await;
-        self.answers.push_back(match slot {
-            Some(answer) => Slot::Ready(answer),
-            None => Slot::Pending(pending),
+        let first_poll = poll_fn(|context| Poll::Ready(pending.as_mut().poll(context))).await;
+        self.answers.push_back(match first_poll {
+            Poll::Ready(answer) => Slot::Ready(answer),
+            Poll::Pending => Slot::Pending(pending),
         });
     }
 

@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt;
 use postgres_protocol::escape::escape_identifier;
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{Batch, Image, Table};
 
+use crate::array::{Typed, bound, typed};
 use crate::error::{Error, Result};
-use crate::name::{cast_type, relation};
+use crate::name::{cast_type, commas, relation};
 use crate::render::{self, Op};
-use crate::rows::arrays;
-use crate::texts::{Raw, Texts};
+use crate::rows::{arrays, place};
+use crate::texts::{Texts, read_texts};
 use crate::transaction::Transaction;
 
 impl<'a> Transaction<'_> {
@@ -44,21 +45,14 @@ impl<'a> Transaction<'_> {
         let statement = self.statement(Op::Read, table, &keyed).await?;
         self.own(table).await?;
         let arrays = arrays(table, &table.key, &known)?;
-        let parameters: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| array as _).collect();
-        let doing = || Error::doing("read locked rows");
-        let answer = client.query_raw(&statement, parameters).await.map_err(doing())?;
+        let parameters = bound(&arrays);
+        let doing = Error::doing("read locked rows");
+        let answer = client.query_raw(&statement, parameters).await.map_err(doing)?;
         let mut answer = std::pin::pin!(answer);
         let mut found = HashMap::new();
-        while let Some(row) = answer.try_next().await.map_err(doing())? {
-            let number: i64 = row.try_get(0).map_err(doing())?;
-            let at = usize::try_from(number).ok().and_then(|n| n.checked_sub(1));
-            let id = at.and_then(|at| rows.get(at));
-            let texts = (1..=columns.len()).map(|at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0)));
-            let texts = texts.collect::<std::result::Result<Texts, tokio_postgres::Error>>();
-            found.insert(
-                *id.expect("the server answers with the numbers of the rows sent"),
-                texts.map_err(doing())?,
-            );
+        while let Some(row) = answer.try_next().await.map_err(doing)? {
+            let id = rows[place(row.try_get(0).map_err(doing)?, rows.len())];
+            found.insert(id, read_texts(&row, 1..1 + columns.len()).map_err(doing)?);
         }
         self.leave();
         Ok(found)
@@ -86,18 +80,10 @@ impl<'a> Transaction<'_> {
             let values = image.values.iter().map(|(id, value)| {
                 let column = table.at(*id);
                 let text = value.as_ref().map(|text| String::from_utf8_lossy(text).into_owned());
-                format!(
-                    "{}::{} AS {}",
-                    parameter(text),
-                    cast_type(&column.type_sql),
-                    escape_identifier(&column.name)
-                )
+                let (cast, name) = (cast_type(&column.type_sql), escape_identifier(&column.name));
+                format!("{}::{cast} AS {name}", parameter(text))
             });
-            let values: Vec<String> = values.collect();
-            let row = format!(
-                "(SELECT pg_catalog.to_jsonb(r) FROM (SELECT {}) AS r)",
-                values.join(", ")
-            );
+            let row = format!("(SELECT pg_catalog.to_jsonb(r) FROM (SELECT {}) AS r)", commas(values));
             let stamp = format!(
                 "pg_catalog.jsonb_build_object('node', {}, 'lsn', {}, 'time', \
                  '2000-01-01 00:00:00+00'::pg_catalog.timestamptz + {}::pg_catalog.int8 * '1 microsecond'::pg_catalog.interval, \
@@ -113,34 +99,26 @@ impl<'a> Transaction<'_> {
             });
         }
         let Some((made, _)) = made else { return Ok(Vec::new()) };
-        let wanted: Vec<String> = columns
-            .iter()
-            .map(|c| format!("r.{}::pg_catalog.text", escape_identifier(&table.at(*c).name)))
-            .collect();
+        let wanted = |c: &ColumnId| format!("r.{}::pg_catalog.text", escape_identifier(&table.at(*c).name));
         let sql = format!(
             "SELECT m.made IS NULL, {} FROM (SELECT {made} AS made) AS m, \
              LATERAL pg_catalog.jsonb_populate_record(NULL::{}, m.made) AS r",
-            wanted.join(", "),
+            commas(columns.iter().map(wanted)),
             relation(table)
         );
-        let parameters: Vec<(&(dyn ToSql + Sync), Type)> = texts
-            .iter()
-            .map(|text| (text as &(dyn ToSql + Sync), Type::TEXT))
-            .collect();
+        let parameters = typed(&texts, Type::TEXT);
         let client = self.enter().await?;
-        let doing = || Error::doing("call the conflict function");
-        let rows = client.query_typed(&sql, &parameters).await.map_err(doing())?;
+        let doing = Error::doing("call the conflict function");
+        let rows = client.query_typed(&sql, &parameters).await.map_err(doing)?;
         let no_row = || Error::NoRow {
             function: function.to_owned(),
         };
         let row = rows.first().ok_or_else(no_row)?;
-        if row.try_get::<_, bool>(0).map_err(doing())? {
+        if row.try_get::<_, bool>(0).map_err(doing)? {
             return Err(no_row());
         }
-        let texts = (1..=columns.len()).map(|at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0)));
-        let texts = texts.collect::<std::result::Result<Texts, tokio_postgres::Error>>();
         self.leave();
-        texts.map_err(doing())
+        read_texts(row, 1..1 + columns.len()).map_err(doing)
     }
 
     /// Sets REPLICA IDENTITY FULL on a table, so that its old rows are sent whole. Does nothing if the table does not
@@ -153,15 +131,15 @@ impl<'a> Transaction<'_> {
         let sql = "SELECT format('ALTER TABLE %I.%I REPLICA IDENTITY FULL', n.nspname, c.relname) FROM pg_class c \
                    JOIN pg_namespace n ON n.oid = c.relnamespace \
                    WHERE n.nspname = $1 AND c.relname = $2 AND c.relreplident <> 'f'";
-        let doing = || Error::doing("have whole old rows sent");
-        let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&schema, Type::TEXT), (&table, Type::TEXT)];
-        let rows = client.query_typed(sql, &parameters).await.map_err(doing())?;
+        let doing = Error::doing("have whole old rows sent");
+        let parameters: [Typed<'_>; 2] = [(&schema, Type::TEXT), (&table, Type::TEXT)];
+        let rows = client.query_typed(sql, &parameters).await.map_err(doing)?;
         for row in rows {
             let sql: String = match self.session.may_act {
                 true => render::send_old_rows(schema, table),
-                false => row.try_get(0).map_err(doing())?,
+                false => row.try_get(0).map_err(doing)?,
             };
-            client.batch_execute(&sql).await.map_err(doing())?;
+            client.batch_execute(&sql).await.map_err(doing)?;
         }
         self.leave();
         Ok(())

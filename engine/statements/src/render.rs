@@ -21,7 +21,7 @@ use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{KeyClass, Table};
 
-use crate::name::{assignment, cast_type, compared_type, list, relation};
+use crate::name::{assignment, cast_type, commas, compared_type, list, relation};
 use crate::shape::Shape;
 
 /// A statement over rows of one table.
@@ -132,14 +132,8 @@ pub(crate) fn statement(op: Op, table: &Table, columns: &[ColumnId], shape: &Sha
                 guard(ours, horizon)
             )
         }
-        Op::Insert => insert(
-            table,
-            columns,
-            match shape.deferrable {
-                true => Arbiter::Key,
-                false => Arbiter::Any,
-            },
-        ),
+        Op::Insert if shape.deferrable => insert(table, columns, Arbiter::Key),
+        Op::Insert => insert(table, columns, Arbiter::Any),
         Op::InsertByKey => insert(table, columns, Arbiter::Key),
         Op::InsertKeyless => insert(table, columns, Arbiter::None),
         Op::Lock => {
@@ -176,23 +170,30 @@ fn insert(table: &Table, columns: &[ColumnId], arbiter: Arbiter) -> String {
         Arbiter::Key => format!(" ON CONFLICT ({}) DO NOTHING", list(table, &table.key)),
         Arbiter::None => String::new(),
     };
-    let values: Vec<String> = columns
-        .iter()
-        .enumerate()
-        .map(|(at, id)| value(table, *id, at))
-        .collect();
+    let values = columns.iter().enumerate().map(|(at, id)| value(table, *id, at));
     format!(
         "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {}{on_conflict}",
         relation(table),
         list(table, columns),
-        values.join(", "),
+        commas(values),
         rows(columns.len(), false)
     )
 }
 
+/// The table's columns that are `wanted`, in order.
+fn columns_where(table: &Table, wanted: impl Fn(ColumnId) -> bool) -> Vec<ColumnId> {
+    (0..table.width()).map(ColumnId).filter(|id| wanted(*id)).collect()
+}
+
+/// The columns that can be written, in order.
+#[must_use]
+pub fn writable(table: &Table) -> Vec<ColumnId> {
+    columns_where(table, |id| table.at(id).writable)
+}
+
 /// The rows sent.
 pub(crate) fn rows(columns: usize, numbered: bool) -> String {
-    let join = |each: &dyn Fn(usize) -> String| (0..columns).map(each).collect::<Vec<_>>().join(", ");
+    let join = |each: &dyn Fn(usize) -> String| commas((0..columns).map(each));
     let (parameters, names) = (join(&|at| format!("${}", at + 1)), join(&|at| format!("c{at}")));
     match numbered {
         true => format!("unnest({parameters}) WITH ORDINALITY AS u({names}, ord)"),
@@ -242,13 +243,8 @@ fn has(table: &Table, columns: &[ColumnId], first: usize) -> String {
 /// inserted with.
 fn assignments(table: &Table, columns: &[ColumnId], first: usize, wanted: impl Fn(ColumnId) -> bool) -> String {
     let settable = |id: ColumnId| wanted(id) && !table.at(id).identity_always;
-    let set: Vec<String> = columns
-        .iter()
-        .enumerate()
-        .filter(|(_, id)| settable(**id))
-        .map(|(at, id)| assignment(table.at(*id), &format!("u.c{}", at + first)))
-        .collect();
-    set.join(", ")
+    let set = columns.iter().zip(first..).filter(|(id, _)| settable(**id));
+    commas(set.map(|(id, at)| assignment(table.at(*id), &format!("u.c{at}"))))
 }
 
 #[cfg(test)]

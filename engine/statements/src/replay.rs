@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use tokio_postgres::Client;
 
+use crate::array::Typed;
 use crate::classify::Remedy;
 use crate::definitions;
 use crate::error::{Error, Result};
@@ -87,7 +88,7 @@ impl Transaction<'_> {
             .await
             .map_err(doing)?;
         let own: String = own.iter().map(|row| row.get::<_, &str>(0)).collect();
-        let parameters: [(&(dyn ToSql + Sync), Type); 4] = [
+        let parameters: [Typed<'_>; 4] = [
             (&key, Type::BYTEA),
             (&change.kind, Type::TEXT),
             (&change.summary, Type::TEXT),
@@ -118,7 +119,7 @@ impl Transaction<'_> {
     pub async fn replay_roles(&mut self, key: &[u8], changes: &Replayed, with_passwords: bool) -> Result<Vec<String>> {
         let doing = Error::doing("replay changes of roles");
         let client = self.enter_plainly().await?;
-        let parameters: [(&(dyn ToSql + Sync), Type); 3] = [
+        let parameters: [Typed<'_>; 3] = [
             (&key, Type::BYTEA),
             (&changes.body, Type::BYTEA),
             (&with_passwords, Type::BOOL),

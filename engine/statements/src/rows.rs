@@ -4,13 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use postgres_types::ToSql;
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{Row, Table};
 use tokio_postgres::{Client, Statement};
 
-use crate::array::TextArray;
+use crate::array::{TextArray, bound};
 use crate::error::{Error, Result};
 use crate::transaction::Guard;
 
@@ -76,6 +75,13 @@ pub(crate) fn cut(sizes: impl Iterator<Item = usize>) -> Vec<Range<usize>> {
     cut
 }
 
+/// Turns the number of one of `count` rows that were sent, which counts from 1, into its index.
+pub(crate) fn place(number: i64, count: usize) -> usize {
+    let place = usize::try_from(number).ok().and_then(|n| n.checked_sub(1));
+    let place = place.filter(|place| *place < count);
+    place.expect("the server answers with the numbers of the rows sent")
+}
+
 /// Runs a statement that answers with numbers of rows. Returns for each of the `count` rows sent whether its number was
 /// in the answer.
 pub(crate) async fn numbers(
@@ -86,20 +92,17 @@ pub(crate) async fn numbers(
     count: usize,
     action: &'static str,
 ) -> Result<Vec<bool>> {
-    let doing = || Error::doing(action);
-    let mut parameters: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|a| a as _).collect();
+    let doing = Error::doing(action);
+    let mut parameters = bound(&arrays);
     if let Some(guard) = &guard {
         parameters.push(&*guard.ours);
         parameters.push(&guard.horizon);
     }
     let mut answered = vec![false; count];
-    let stream = client.query_raw(&statement, parameters).await.map_err(doing())?;
+    let stream = client.query_raw(&statement, parameters).await.map_err(doing)?;
     let mut stream = std::pin::pin!(stream);
-    while let Some(row) = stream.try_next().await.map_err(doing())? {
-        let number: i64 = row.try_get(0).map_err(doing())?;
-        let at = usize::try_from(number).ok().and_then(|n| n.checked_sub(1));
-        let place = at.and_then(|at| answered.get_mut(at));
-        *place.expect("the server answers with the numbers of the rows sent") = true;
+    while let Some(row) = stream.try_next().await.map_err(doing)? {
+        answered[place(row.try_get(0).map_err(doing)?, count)] = true;
     }
     Ok(answered)
 }
@@ -111,8 +114,7 @@ pub(crate) async fn count(
     arrays: Vec<TextArray<'_>>,
     action: &'static str,
 ) -> Result<u64> {
-    let parameters: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|a| a as _).collect();
-    let executed = client.execute_raw(&statement, parameters).await;
+    let executed = client.execute_raw(&statement, bound(&arrays)).await;
     executed.map_err(Error::doing(action))
 }
 

@@ -11,8 +11,13 @@ use tokio_postgres::{Client, Config, Socket};
 use crate::domains::DomainChecks;
 use crate::error::{Error, Result};
 use crate::origin;
-use crate::settings::{self, DEADLOCK_TIMEOUT_MS, GIVE_WAY_SQL, WRITER, session_settings, set};
+use crate::settings::{self, DEADLOCK_TIMEOUT_SQL, GIVE_WAY_SQL, WRITER, session_settings};
 use crate::statements::Statements;
+
+/// A TLS connector of the driver whose connections can run in a task of their own.
+pub trait Tls: MakeTlsConnect<Socket, Stream: Send + 'static, TlsConnect: TlsConnect<Socket, Future: Send>> {}
+
+impl<T: MakeTlsConnect<Socket, Stream: Send + 'static, TlsConnect: TlsConnect<Socket, Future: Send>>> Tls for T {}
 
 /// When a commit of an apply session returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,29 +69,23 @@ pub struct Session {
 impl Session {
     /// Connects, sets up the session and takes `origin`, which is made if the server does not know it. Waits while the
     /// backend of an earlier session still has it, at most half a minute.
-    pub async fn connect<T>(
+    pub async fn connect(
         config: &Config,
-        tls: T,
+        tls: impl Tls,
         options: &Options,
         origin: Origin,
         ways: Ways<'_>,
-    ) -> Result<Session>
-    where
-        T: MakeTlsConnect<Socket>,
-        T::Stream: Send + 'static,
-        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-    {
+    ) -> Result<Session> {
         let client = connect_with(config, tls, options, WRITER).await?;
-        let doing = || Error::doing("set up an apply session");
-        client.batch_execute(GIVE_WAY_SQL).await.map_err(doing())?;
-        let deadlock = set(&[("deadlock_timeout", DEADLOCK_TIMEOUT_MS)]);
-        let deadlock_timeout_set = client.batch_execute(&deadlock).await.is_ok();
+        let doing = Error::doing("set up an apply session");
+        client.batch_execute(GIVE_WAY_SQL).await.map_err(doing)?;
+        let deadlock_timeout_set = client.batch_execute(DEADLOCK_TIMEOUT_SQL).await.is_ok();
         let roident = origin::ensure(&client, origin).await?;
         origin::take(&client, origin).await?;
         let progress = origin::progress(&client).await?;
         let may_act = "SELECT coalesce(has_function_privilege(\
                          to_regprocedure('synapse.on_tables(text, text[], text[])'), 'EXECUTE'), false)";
-        let may_act = client.query_one(may_act, &[]).await.map_err(doing())?;
+        let may_act = client.query_one(may_act, &[]).await.map_err(doing)?;
         let domain_checks = DomainChecks::read(&client).await?;
         Ok(Session {
             client: Arc::new(client),
@@ -151,21 +150,11 @@ impl SynchronousCommit {
 
 /// Connects an ordinary session, and sets all of its settings explicitly. The driver's connection runs in a task of its
 /// own that ends with the client.
-pub async fn connect<T>(config: &Config, tls: T, options: &Options) -> Result<Client>
-where
-    T: MakeTlsConnect<Socket>,
-    T::Stream: Send + 'static,
-    <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-{
+pub async fn connect(config: &Config, tls: impl Tls, options: &Options) -> Result<Client> {
     connect_with(config, tls, options, &[]).await
 }
 
-async fn connect_with<T>(config: &Config, tls: T, options: &Options, more: &[(&str, &str)]) -> Result<Client>
-where
-    T: MakeTlsConnect<Socket>,
-    T::Stream: Send + 'static,
-    <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
-{
+async fn connect_with(config: &Config, tls: impl Tls, options: &Options, more: &[(&str, &str)]) -> Result<Client> {
     let mut config = config.clone();
     config.application_name(&options.application_name);
     let lock_timeout = options.lock_timeout.as_millis().to_string();
@@ -185,7 +174,7 @@ where
             tracing::warn!(%error, "a session's connection was lost");
         }
     });
-    let doing = || Error::doing("set up a session");
+    let doing = Error::doing("set up a session");
     // PostgreSQL has `transaction_timeout` since version 17. A database with encoding SQL_ASCII may hold bytes that are
     // not UTF-8. The advisory lock lets the session pass the gates of `setup/sql/ddl/fence.sql`.
     let later = concat!(
@@ -195,6 +184,6 @@ where
          SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL; \
          SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII'"
     );
-    client.batch_execute(later).await.map_err(doing())?;
+    client.batch_execute(later).await.map_err(doing)?;
     Ok(client)
 }

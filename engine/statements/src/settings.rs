@@ -1,8 +1,6 @@
 //! The settings of all of our sessions. They are set explicitly, so that defaults of a role, a database or a server
 //! have no effect.
 
-use postgres_protocol::escape::escape_literal;
-
 use crate::owner::OWN;
 
 /// Settings that give a value's text the same meaning in all of our sessions, the walsender's included: `name`,
@@ -61,7 +59,7 @@ pub(crate) const GIVE_WAY_SQL: &str = "SELECT set_config('lock_timeout', least(l
 
 /// The deadlock timeout of our sessions, in milliseconds. It is below the server's default of a second, so that our
 /// sessions find a deadlock first and are its victims. Only a superuser, or a role that was granted it, may set it.
-pub(crate) const DEADLOCK_TIMEOUT_MS: &str = "100";
+pub(crate) const DEADLOCK_TIMEOUT_SQL: &str = "SET deadlock_timeout = '100'";
 
 /// Settings as a connection's `options`. A function of an application may run `RESET ALL`, which goes back to these.
 pub(crate) fn options<'s>(settings: impl Iterator<Item = &'s (&'s str, &'s str)>) -> String {
@@ -69,22 +67,4 @@ pub(crate) fn options<'s>(settings: impl Iterator<Item = &'s (&'s str, &'s str)>
         let value = value.replace('\\', "\\\\").replace(' ', "\\ ");
         format!("{options} -c {name}={value}")
     })
-}
-
-/// `SET` statements for a list of settings.
-pub(crate) fn set(settings: &[(&str, &str)]) -> String {
-    let mut sql = String::new();
-    for (name, value) in settings {
-        // `search_path` and `datestyle` take a list of words, which must not be quoted as one string.
-        let quoted = match *name {
-            "search_path" | "datestyle" => (*value).to_owned(),
-            _ => escape_literal(value),
-        };
-        sql.push_str("SET ");
-        sql.push_str(name);
-        sql.push_str(" = ");
-        sql.push_str(&quoted);
-        sql.push_str("; ");
-    }
-    sql
 }

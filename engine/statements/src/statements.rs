@@ -21,7 +21,7 @@ use crate::sentinels::Sentinels;
 use crate::shape::{self, Shape};
 use crate::transaction::{MARKER_SQL, MARKER_TYPES, POSITION_SQL, POSITION_TYPES};
 
-/// The largest number of statements that are kept. After that all are prepared anew. A plan takes some 20 KiB in the
+/// The largest number of statements that are kept. After that all are prepared again. A plan takes some 20 KiB in the
 /// backend.
 const STATEMENTS_MAX: usize = 2_000;
 /// How many statements are prepared in one round trip.
@@ -220,18 +220,11 @@ impl Statements {
 
     /// The statement that looks whether tables were altered.
     pub(crate) async fn definitions(&mut self, client: &Client, version: &str) -> Result<Statement> {
-        match &self.definitions {
-            Some(known) => Ok(known.clone()),
-            None => {
-                constant(
-                    &mut self.definitions,
-                    client,
-                    &definitions::sql(version),
-                    &definitions::TYPES,
-                )
-                .await
-            }
+        if let Some(known) = &self.definitions {
+            return Ok(known.clone());
         }
+        let sql = definitions::sql(version);
+        constant(&mut self.definitions, client, &sql, &definitions::TYPES).await
     }
 
     /// The statement that reads the marks of foreign keys.

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{SinkExt, StreamExt, TryStreamExt};
 use postgres_protocol::escape::escape_identifier;
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 use tokio::sync::OnceCell;
 use tokio_postgres::Client;
 
-use crate::array::{Text, TextArray};
+use crate::array::{Text, TextArray, Typed, typed};
 use crate::error::{Error, Result};
 use crate::name::{cast_type, list, relation};
 use crate::owner::{Until, act_as_ourselves, act_as_owner, see_names};
@@ -90,7 +90,7 @@ impl Subset {
     /// What the server says.
     pub async fn delete(&self, client: &Client, keys: &[Vec<Bytes>]) -> Result<()> {
         let arrays = self.arrays(keys);
-        let parameters = Vec::from_iter(arrays.iter().map(|it| (it as _, Type::TEXT_ARRAY)));
+        let parameters = typed(&arrays, Type::TEXT_ARRAY);
         let sql = self.delete_sql(client).await?;
         self.write(client, &sql, &parameters).await.map(drop)
     }
@@ -151,7 +151,7 @@ impl Subset {
         self.write(client, &sql, &[]).await
     }
 
-    async fn write(&self, client: &Client, sql: &str, parameters: &[(&(dyn ToSql + Sync), Type)]) -> Result<u64> {
+    async fn write(&self, client: &Client, sql: &str, parameters: &[Typed<'_>]) -> Result<u64> {
         act_as_owner(client, &self.table, Until::Commit).await?;
         let written = client.execute_typed(sql, parameters).await;
         let written = written.map_err(Error::doing("change rows"))?;

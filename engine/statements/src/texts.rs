@@ -2,24 +2,25 @@
 //! that the stream has them.
 
 use std::error::Error as StdError;
+use std::ops::Range;
 
 use postgres_protocol::escape::escape_identifier;
-use postgres_types::{FromSql, ToSql, Type};
+use postgres_types::{FromSql, Type};
 use synapse_engine_change::Value;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{Row, Table};
 use tokio_postgres::Client;
 
-use crate::array::Text;
+use crate::array::{Text, typed};
 use crate::error::{Error, Result};
-use crate::name::{cast_type, compared_type, relation};
+use crate::name::{cast_type, commas, compared_type, relation};
 use crate::shape::Shape;
 
 /// A row's values in the columns asked for. `None` is NULL.
 pub type Texts = Vec<Option<Vec<u8>>>;
 
 /// Text in the session's client encoding, whatever that is.
-pub(crate) struct Raw(pub(crate) Vec<u8>);
+struct Raw(Vec<u8>);
 
 impl<'a> FromSql<'a> for Raw {
     fn from_sql(_: &Type, raw: &'a [u8]) -> std::result::Result<Self, Box<dyn StdError + Sync + Send>> {
@@ -31,30 +32,44 @@ impl<'a> FromSql<'a> for Raw {
     }
 }
 
+/// The texts in these columns of an answer's row.
+pub(crate) fn read_texts(
+    row: &tokio_postgres::Row,
+    columns: Range<usize>,
+) -> std::result::Result<Texts, tokio_postgres::Error> {
+    let text = |at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0));
+    columns.map(text).collect()
+}
+
+/// Copies the values that a row has in `columns`. One that it does not carry becomes NULL.
+#[must_use]
+pub fn texts_of(row: &Row<'_>, columns: &[ColumnId]) -> Texts {
+    let text = |id: &ColumnId| match row[usize::from(id.0)] {
+        Value::Text(text) | Value::Binary(text) => Some(text.to_vec()),
+        Value::Null | Value::Unchanged => None,
+    };
+    columns.iter().map(text).collect()
+}
+
 /// Reads `columns` of the row whose key is in `key`. Returns `None` if there is no such row.
 ///
 /// # Errors
 /// [`Error::NoKeyIndex`], or what the server says.
 pub async fn row_texts(client: &Client, table: &Table, key: &Row<'_>, columns: &[ColumnId]) -> Result<Option<Texts>> {
-    let wanted: Vec<String> = columns
+    let wanted = columns
         .iter()
-        .map(|c| format!("t.{}::text", escape_identifier(&table.at(*c).name)))
-        .collect();
+        .map(|c| format!("t.{}::text", escape_identifier(&table.at(*c).name)));
+    let (wanted, name) = (commas(wanted), relation(table));
     let sql = format!(
-        "SELECT {} FROM ONLY {} AS t WHERE {}",
-        wanted.join(", "),
-        relation(table),
+        "SELECT {wanted} FROM ONLY {name} AS t WHERE {}",
         by_key(client, table).await?
     );
     let values = key_texts(table, key);
-    let doing = || Error::doing("read a row's values");
-    let rows = client.query_typed(&sql, &parameters(&values)).await.map_err(doing())?;
+    let doing = Error::doing("read a row's values");
+    let rows = client.query_typed(&sql, &typed(&values, Type::TEXT)).await;
+    let rows = rows.map_err(doing)?;
     let Some(row) = rows.first() else { return Ok(None) };
-    let texts = (0..columns.len()).map(|at| Ok(row.try_get::<_, Option<Raw>>(at)?.map(|raw| raw.0)));
-    texts
-        .collect::<std::result::Result<Texts, tokio_postgres::Error>>()
-        .map(Some)
-        .map_err(doing())
+    read_texts(row, 0..columns.len()).map(Some).map_err(doing)
 }
 
 /// Writes `columns` of the row whose key is in `key` unchanged, if the row exists. The server does not log an
@@ -79,7 +94,7 @@ pub async fn send_again(client: &Client, table: &Table, key: &Row<'_>, columns: 
         by_key(client, table).await?
     );
     let values = key_texts(table, key);
-    let sent = client.query_typed(&sql, &parameters(&values)).await;
+    let sent = client.query_typed(&sql, &typed(&values, Type::TEXT)).await;
     sent.map(|rows| !rows.is_empty())
         .map_err(Error::doing("send a row's values again"))
 }
@@ -108,11 +123,4 @@ fn key_texts<'a>(table: &Table, key: &Row<'a>) -> Vec<Text<'a>> {
         Some(Value::Null | Value::Unchanged | Value::Binary(_)) | None => Text(None),
     };
     table.key.iter().map(text).collect()
-}
-
-fn parameters<'a>(values: &'a [Text<'_>]) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
-    values
-        .iter()
-        .map(|value| (value as &(dyn ToSql + Sync), Type::TEXT))
-        .collect()
 }

@@ -12,7 +12,7 @@ use synapse_engine_replication::{InProgress, Marker, MarkerKind};
 use synapse_wal_types::{Lsn, Oid, PgTimestamp, Xid};
 use tokio_postgres::{Client, Statement};
 
-use crate::array::Time;
+use crate::array::{Time, Typed};
 use crate::definitions::{self, Written};
 use crate::domains::{self, DomainChecks};
 use crate::error::{Error, Result};
@@ -148,10 +148,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         let sql = render::lock_tables(tables.iter().map(AsRef::as_ref));
-        let client = self.enter().await?;
-        client.batch_execute(&sql).await.map_err(Error::doing("lock tables"))?;
-        self.leave();
-        Ok(())
+        self.run_batch("lock tables", &sql).await
     }
 
     /// Commits. Any error but [`Error::CommitUnknown`] means that nothing was committed.
@@ -204,10 +201,7 @@ impl Transaction<'_> {
             Err(Error::Refused { refusal, .. }) if refusal.is_fatal() => Err(unknown(refusal.to_string())),
             Err(error) => {
                 self.state = State::Ended;
-                client
-                    .batch_execute("ROLLBACK")
-                    .await
-                    .map_err(Error::doing("roll back"))?;
+                roll_back(&client).await?;
                 origin::rewind(&client, self.session.origin, self.session.progress).await?;
                 Err(error)
             }
@@ -220,17 +214,29 @@ impl Transaction<'_> {
         if self.opening.is_some() {
             return Ok(());
         }
-        let client = Arc::clone(&self.session.client);
-        client
-            .batch_execute("ROLLBACK")
-            .await
-            .map_err(Error::doing("roll back"))
+        roll_back(&self.session.client).await
     }
 
     /// Whether the transaction can only be rolled back.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.state != State::Open
+    }
+
+    /// Runs statements that have no parameters and no answer. `action` completes "failed to".
+    pub(crate) async fn run_batch(&mut self, action: &'static str, sql: &str) -> Result<()> {
+        let client = self.enter().await?;
+        client.batch_execute(sql).await.map_err(Error::doing(action))?;
+        self.leave();
+        Ok(())
+    }
+
+    /// Runs one statement, and returns how many rows it affected.
+    pub(crate) async fn run(&mut self, action: &'static str, sql: &str, parameters: &[Typed<'_>]) -> Result<u64> {
+        let affected = self.enter().await?.execute_typed(sql, parameters).await;
+        let affected = affected.map_err(Error::doing(action))?;
+        self.leave();
+        Ok(affected)
     }
 
     /// Must be called before statements are sent. Until [`Self::leave`] the transaction counts as failed, so that it
@@ -302,6 +308,11 @@ impl Transaction<'_> {
         let client = Arc::clone(&self.session.client);
         self.session.statements.prepare(&client, op, table, columns).await
     }
+}
+
+async fn roll_back(client: &Client) -> Result<()> {
+    let done = client.batch_execute("ROLLBACK").await;
+    done.map_err(Error::doing("roll back"))
 }
 
 impl Drop for Transaction<'_> {

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use synapse_engine_identity::RowId;
 use synapse_engine_plan::{Batch, MissingValues, Row, Step, Table, TruncateTable};
 
+use crate::array::typed;
 use crate::error::{Error, Result};
 use crate::render;
 use crate::rows::arrays;
@@ -27,26 +28,26 @@ impl<'a> Transaction<'_> {
         survivors: &HashMap<RowId, Row<'a>>,
     ) -> Result<()> {
         let client = Arc::clone(&self.session.client);
-        let doing = || Error::doing("truncate tables");
+        let doing = Error::doing("truncate tables");
         self.see_as_usual().await?;
         let (schemas, names): (Vec<_>, Vec<_>) = tables.iter().map(|t| (&t.table.schema, &t.table.name)).unzip();
         let referred = client
             .query(REFERRED_BY_PARTITIONED, &[&schemas, &names])
             .await
-            .map_err(doing())?;
+            .map_err(doing)?;
         if referred.is_empty() && tables.iter().all(|table| table.survivors.is_empty()) {
             let tables = tables.iter().map(|t| &*t.table);
             let sql = match self.session.may_act {
                 true => render::truncate_by_function(tables),
                 false => render::truncate(tables),
             };
-            return client.batch_execute(&sql).await.map_err(doing());
+            return client.batch_execute(&sql).await.map_err(doing);
         }
         // The survivors are hashed, and each table is scanned once.
         client
             .batch_execute("SET LOCAL enable_hashjoin = on; SET LOCAL enable_seqscan = on")
             .await
-            .map_err(doing())?;
+            .map_err(doing)?;
         for TruncateTable {
             table, survivors: rows, ..
         } in tables
@@ -56,17 +57,14 @@ impl<'a> Transaction<'_> {
             let shape = self.session.statements.shape(&client, table).await?;
             self.own(table).await?;
             let arrays = arrays(table, &table.key, &keys)?;
-            let parameters: Vec<(&(dyn ToSql + Sync), Type)> = arrays
-                .iter()
-                .map(|array| (array as &(dyn ToSql + Sync), Type::TEXT_ARRAY))
-                .collect();
+            let parameters = typed(&arrays, Type::TEXT_ARRAY);
             let sql = render::delete_others(table, &shape);
-            client.execute_typed(&sql, &parameters).await.map_err(doing())?;
+            client.execute_typed(&sql, &parameters).await.map_err(doing)?;
         }
         client
             .batch_execute("SET LOCAL enable_hashjoin = off; SET LOCAL enable_seqscan = off")
             .await
-            .map_err(doing())
+            .map_err(doing)
     }
 }
 

@@ -19,7 +19,7 @@ impl Applier {
     /// The failure, and what to do about it.
     pub(super) async fn explain(&self, next: &Next, failure: &Failure) -> String {
         let text = failure.to_string();
-        let Some(code) = code(failure) else { return text };
+        let Some(code) = failure.code() else { return text };
         let on = next.stamp().txn.origin.node;
         if code.starts_with("22")
             && let Some((column, its_type)) = self.misfit(next).await
@@ -85,7 +85,7 @@ impl Applier {
     /// Who holds locks on the tables that a transaction writes, if the attempt failed because it waited for a lock in
     /// vain.
     pub(super) async fn lock_holder(&self, next: &Next, failure: &Failure) -> Option<String> {
-        if code(failure) != Some(LOCK_NOT_AVAILABLE) {
+        if failure.code() != Some(LOCK_NOT_AVAILABLE) {
             return None;
         }
         let relations = next.block.changes_of(next.at).map(|change| change.relation());
@@ -115,20 +115,4 @@ fn length(type_sql: &str) -> Option<usize> {
     let (name, rest) = type_sql.split_once('(')?;
     let is_string = name == "character varying" || name == "character";
     rest.split_once(')')?.0.parse().ok().filter(|_| is_string)
-}
-
-fn code(failure: &Failure) -> Option<&str> {
-    match failure {
-        Failure::Apply(error) => error.refusal().map(|refusal| refusal.code()),
-        Failure::Plan(_)
-        | Failure::GaveWay
-        | Failure::BarrierTimedOut
-        | Failure::NotVisible
-        | Failure::Unanswered(_)
-        | Failure::Orphaned
-        | Failure::OtherKeys
-        | Failure::PartsEnded
-        | Failure::SessionLost(_)
-        | Failure::Broken(_) => None,
-    }
 }

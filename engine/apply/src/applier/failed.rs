@@ -43,7 +43,7 @@ impl Applier {
             // Its parts were taken from the feed: read them again.
             let after = lock(&self.kernel).frontier().get(origin);
             let feed = Feed::start(&self.applying, origin, after, self.stop.child_token());
-            let queue = self.queues.get_mut(&origin).expect("lines are never closed");
+            let queue = self.queue(origin);
             queue.feed = feed;
             queue.waiting.clear();
         }
@@ -51,7 +51,7 @@ impl Applier {
             // Try once more: the next attempt keeps the rows that are deleted, knows the foreign keys, or takes the values.
             return Ok(true);
         }
-        let queue = self.queues.get_mut(&origin).expect("lines are never closed");
+        let queue = self.queue(origin);
         match remedy {
             Remedy::Reconnect => return Err(failure.into_error()),
             Remedy::Smaller => {
@@ -85,8 +85,7 @@ impl Applier {
         }
         if txns.len() > 1 {
             // Try them one by one, so that the transactions before the failing one are applied.
-            let queue = self.queues.get_mut(&origin).expect("lines are never closed");
-            queue.at_most = 1;
+            self.queue(origin).at_most = 1;
             return Ok(true);
         }
         let message = self.explain(&txns[0], &failure).await;
@@ -104,8 +103,7 @@ impl Applier {
     /// Reads the catalogue. Returns whether it differs from the one with which the queue's last attempt began.
     async fn catalog_has_changed(&mut self, origin: Origin) -> Result<bool, Error> {
         self.applying.refresh(&mut self.catalog).await?;
-        let queue = self.queues.get_mut(&origin).expect("lines are never closed");
-        if self.shared.directory().fingerprint == queue.tried {
+        if self.shared.directory().fingerprint == self.queue(origin).tried {
             return Ok(false);
         }
         if let Some(session) = self.sessions.get_mut(&origin) {
@@ -213,10 +211,7 @@ impl Applier {
             };
             stop.message.clone()
         };
-        let queue = self
-            .queues
-            .get_mut(&origin)
-            .expect("a line is opened before it is skipped in");
+        let queue = self.queue(origin);
         let next = match queue.waiting.pop_front() {
             Some(next) => next,
             None => match queue.feed.peek()? {
@@ -227,14 +222,10 @@ impl Applier {
                 None => return Ok(false),
             },
         };
-        match self.skip(origin, &next, &asked).await {
-            Ok(()) => {
-                self.shared.peers().entry(origin.node).or_default().stop = None;
-                self.shared.wake_applier();
-                Ok(true)
-            }
-            Err(failure) => Err(failure.into_error()),
-        }
+        self.skip(origin, &next, &asked).await.map_err(Failure::into_error)?;
+        self.shared.peers().entry(origin.node).or_default().stop = None;
+        self.shared.wake_applier();
+        Ok(true)
     }
 }
 

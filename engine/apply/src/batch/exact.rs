@@ -38,21 +38,6 @@ pub(super) struct ExactRound<'b, 'a> {
     pub(super) txns: &'b [Next],
 }
 
-/// The rows with which an exact path begins.
-pub(super) struct ContestedRows {
-    exact_path: ExactPath,
-    dropouts: Vec<RowId>,
-}
-
-impl ContestedRows {
-    pub(super) fn of(contested: Vec<RowId>, dropouts: Vec<RowId>, barrier: u64) -> Self {
-        ContestedRows {
-            exact_path: ExactPath::new(contested, barrier),
-            dropouts,
-        }
-    }
-}
-
 impl Applier {
     /// Takes rows through the exact path. `found` has the keys of rows that the batch does not know.
     pub(super) async fn exactly(
@@ -60,13 +45,11 @@ impl Applier {
         transaction: &mut Transaction<'_>,
         of: &ExactRound<'_, '_>,
         mut found: ExtraRows,
-        rows: ContestedRows,
+        contested: Vec<RowId>,
+        dropouts: Vec<RowId>,
         log: &mut Log,
     ) -> Result<ExtraRows, Failure> {
-        let ContestedRows {
-            mut exact_path,
-            dropouts,
-        } = rows;
+        let mut exact_path = ExactPath::new(contested, self.next_barrier);
         let mut action = exact_path.advance(Event::Executed(dropouts));
         let mut order = None;
         loop {

@@ -1,7 +1,8 @@
 use synapse_engine_change::Change;
 use synapse_engine_context::error::Error;
 use synapse_engine_identity::Origin;
-use synapse_engine_statements::Remedy;
+use synapse_engine_plan::Error as PlanError;
+use synapse_engine_statements::{ErrorClass, Refusal, Remedy};
 
 use crate::feed::Next;
 
@@ -10,7 +11,7 @@ use crate::feed::Next;
 pub enum Failure {
     /// It could not be planned.
     #[error(transparent)]
-    Plan(#[from] synapse_engine_plan::Error),
+    Plan(#[from] PlanError),
     /// The session could not write as asked.
     #[error(transparent)]
     Apply(#[from] synapse_engine_statements::Error),
@@ -48,13 +49,13 @@ impl Failure {
     pub(crate) fn remedy(&self) -> Remedy {
         match self {
             Failure::Plan(error) => match error {
-                synapse_engine_plan::Error::MissingTable { .. }
-                | synapse_engine_plan::Error::MadeAnew { .. }
-                | synapse_engine_plan::Error::MissingColumn { .. }
-                | synapse_engine_plan::Error::IdentityDiffers { .. } => Remedy::Catalogue,
-                synapse_engine_plan::Error::OldRowNeeded { .. }
-                | synapse_engine_plan::Error::NoNumber { .. }
-                | synapse_engine_plan::Error::Undecided(_) => Remedy::Operator,
+                PlanError::MissingTable { .. }
+                | PlanError::MadeAnew { .. }
+                | PlanError::MissingColumn { .. }
+                | PlanError::IdentityDiffers { .. } => Remedy::Catalogue,
+                PlanError::OldRowNeeded { .. } | PlanError::NoNumber { .. } | PlanError::Undecided(_) => {
+                    Remedy::Operator
+                }
             },
             Failure::Apply(error) => error.remedy(),
             Failure::GaveWay
@@ -68,19 +69,17 @@ impl Failure {
     }
 
     pub(crate) fn is_bug(&self) -> bool {
-        match self {
-            Failure::Apply(error) => error.class() == synapse_engine_statements::ErrorClass::Bug,
-            Failure::Plan(_)
-            | Failure::GaveWay
-            | Failure::BarrierTimedOut
-            | Failure::NotVisible
-            | Failure::Unanswered(_)
-            | Failure::Orphaned
-            | Failure::OtherKeys
-            | Failure::PartsEnded
-            | Failure::SessionLost(_)
-            | Failure::Broken(_) => false,
-        }
+        matches!(self, Failure::Apply(error) if error.class() == ErrorClass::Bug)
+    }
+
+    fn refusal(&self) -> Option<&Refusal> {
+        let Failure::Apply(error) = self else { return None };
+        error.refusal()
+    }
+
+    /// The SQLSTATE, if the server refused a statement.
+    pub(crate) fn code(&self) -> Option<&str> {
+        self.refusal().map(Refusal::code)
     }
 
     pub(crate) fn into_error(self) -> Error {
@@ -105,32 +104,18 @@ impl Failure {
         if matches!(self, Failure::Apply(synapse_engine_statements::Error::Replay { .. })) {
             return (None, serde_json::json!({}));
         }
-        let named = match self {
-            Failure::Apply(error) => error
-                .refusal()
-                .and_then(|r| Some((r.schema.clone()?, r.table.clone()?))),
-            Failure::Plan(error) => match error {
-                synapse_engine_plan::Error::MissingTable { schema, table, .. }
-                | synapse_engine_plan::Error::MadeAnew { schema, table, .. }
-                | synapse_engine_plan::Error::MissingColumn { schema, table, .. }
-                | synapse_engine_plan::Error::IdentityDiffers { schema, table, .. }
-                | synapse_engine_plan::Error::OldRowNeeded { schema, table, .. } => {
-                    Some((schema.clone(), table.clone()))
-                }
-                synapse_engine_plan::Error::Undecided(undecided) => {
-                    Some((undecided.schema.clone(), undecided.table.clone()))
-                }
-                synapse_engine_plan::Error::NoNumber { .. } => None,
-            },
-            Failure::GaveWay
-            | Failure::BarrierTimedOut
-            | Failure::NotVisible
-            | Failure::Unanswered(_)
-            | Failure::Orphaned
-            | Failure::OtherKeys
-            | Failure::PartsEnded
-            | Failure::SessionLost(_)
-            | Failure::Broken(_) => None,
+        let named = if let Failure::Plan(error) = self {
+            match error {
+                PlanError::MissingTable { schema, table, .. }
+                | PlanError::MadeAnew { schema, table, .. }
+                | PlanError::MissingColumn { schema, table, .. }
+                | PlanError::IdentityDiffers { schema, table, .. }
+                | PlanError::OldRowNeeded { schema, table, .. } => Some((schema.clone(), table.clone())),
+                PlanError::Undecided(undecided) => Some((undecided.schema.clone(), undecided.table.clone())),
+                PlanError::NoNumber { .. } => None,
+            }
+        } else {
+            self.refusal().and_then(|r| Some((r.schema.clone()?, r.table.clone()?)))
         };
         let mut rows = next.block.changes_of(next.at).filter(|change| {
             named
@@ -145,9 +130,7 @@ impl Failure {
         });
         let key = only
             .filter(|_| one)
-            .map_or(serde_json::Value::Object(serde_json::Map::new()), |change| {
-                key_of(&change)
-            });
+            .map_or(serde_json::json!({}), |change| key_of(&change));
         (table, key)
     }
 }

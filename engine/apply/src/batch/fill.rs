@@ -1,20 +1,20 @@
 //! Finds values of rows that are written whole and that no journal here holds: asks the nodes that may have them.
 
-use synapse_engine_change::Value;
 use synapse_engine_context::error::AskError;
-use synapse_engine_context::messages::{self, Answer, Request, RowBefore, TableShape};
+use synapse_engine_context::messages::{self, Answer, Request, RowBefore};
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_plan::search::{Before, KeyChanges, Next, Question, Reply, Search, seen_by};
 use synapse_engine_plan::{MissingValues, Row, Table};
-use synapse_engine_statements::Texts;
+use synapse_engine_statements::{Texts, texts_of};
 use tokio::sync::OnceCell;
 
 use super::exact::ExactRound;
 use super::failure::Failure;
 use super::values::FromJournals;
 use crate::applier::{Applier, Fitting};
+use crate::columns::{key_texts, names, shape};
 
 /// Columns of a row.
 #[derive(Clone, Copy)]
@@ -183,13 +183,8 @@ impl Applier {
             return Ok(Ok(before.after(wanted.columns, Vec::new())));
         }
         let request = Request::RowBefore(RowBefore {
-            table: TableShape {
-                schema: table.schema.clone(),
-                table: table.name.clone(),
-                columns: names(table, &untouched),
-                key: names(table, &table.key),
-            },
-            key: key_texts(table, &before.key).collect(),
+            table: shape(table, &untouched),
+            key: key_texts(table, &before.key),
             origin: moved.origin,
             seen: seen.clone(),
         });
@@ -215,11 +210,7 @@ impl Applier {
         for txn in known {
             journals.want(&self.shared, txn, row).await?;
             if let Some(found) = journals.written(txn, row)?.found {
-                let text = |id: &ColumnId| match found[usize::from(id.0)] {
-                    Value::Text(text) | Value::Binary(text) => Some(text.to_vec()),
-                    Value::Null | Value::Unchanged => None,
-                };
-                return Ok(Some(columns.iter().map(text).collect()));
+                return Ok(Some(texts_of(&found, columns)));
             }
         }
         Ok(None)
@@ -240,26 +231,15 @@ impl Wanted<'_> {
     }
 }
 
-fn names(table: &Table, columns: &[ColumnId]) -> Vec<String> {
-    columns.iter().map(|id| table.at(*id).name.clone()).collect()
-}
-
-fn key_texts(table: &Table, row: &Row<'_>) -> impl Iterator<Item = Vec<u8>> {
-    table.key.iter().map(|id| match row[usize::from(id.0)] {
-        Value::Text(bytes) | Value::Binary(bytes) => bytes.to_vec(),
-        Value::Null | Value::Unchanged => Vec::new(),
-    })
-}
-
 fn warn_of(end: Next, wanted: Wanted<'_>, round: &ExactRound<'_, '_>, silent: Option<String>) {
     if let Some(error) = silent {
         tracing::warn!(%error, "cannot find all values of a row that comes back");
     }
     if end == Next::Lost {
-        let key = key_texts(wanted.table, wanted.key).map(|text| String::from_utf8_lossy(&text).into_owned());
+        let key = key_texts(wanted.table, wanted.key).join(&b", "[..]);
         tracing::warn!(
             table = %format_args!("{}.{}", wanted.table.schema, wanted.table.name),
-            key = %key.collect::<Vec<_>>().join(", "),
+            key = %String::from_utf8_lossy(&key),
             from = %round.span.origin.node,
             hint = "unless it was deleted since, insert it again, and run `synapsectl verify`",
             "no node has the large values of an updated row, so the row is gone"

@@ -8,7 +8,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, TableId};
 use synapse_engine_plan::{Batch, Constrained, Exact, ExclusionRow, MissingValues, RowTarget, Table, Values};
 use synapse_engine_replication::LastWrite;
-use synapse_engine_statements::{Displaced, Transaction, Which, Whole};
+use synapse_engine_statements::{Displaced, Transaction, Which, Whole, writable};
 
 use super::exact::ExactRound;
 use super::failure::Failure;
@@ -162,11 +162,6 @@ pub(super) fn by_table(exacts: &[Exact<'_>]) -> Vec<(Arc<Table>, Vec<RowId>)> {
         rows.push(exact.row);
     }
     tables.into_values().collect()
-}
-
-fn writable(table: &Table) -> Vec<ColumnId> {
-    let all = (0..=u16::MAX).map(ColumnId).take(table.columns.len());
-    all.filter(|id| table.at(*id).writable).collect()
 }
 
 pub(super) const fn row_of(table: &Table, key: KeyHash) -> RowId {

@@ -12,7 +12,7 @@ use synapse_engine_statements::{Executed, Logged, LoggedConflict, Transaction};
 
 use super::failure::Failure;
 use crate::applying::Applying;
-use crate::conflicts::{Class, Counts, Met, NO_POLICY, policy_of};
+use crate::conflicts::{Class, Met, NO_POLICY, policy_of};
 use crate::feed::Next;
 use images::{images, json};
 
@@ -35,9 +35,18 @@ struct Chosen {
 }
 
 impl Chosen {
-    const fn new(conflict: LoggedConflict) -> Self {
+    /// `remote` is the incoming row, as JSON.
+    fn new(conflict: &Conflict, remote: Option<String>) -> Self {
         Chosen {
-            conflict,
+            conflict: LoggedConflict {
+                row: conflict.row,
+                kind: conflict.kind.name(),
+                policy: policy_of(conflict),
+                verdict: conflict.met.outcome.name(),
+                remote,
+                local_stamp: (conflict.met.by, conflict.met.hlc),
+                remote_stamp: (conflict.txn, conflict.hlc),
+            },
             id: None,
             is_final: false,
         }
@@ -60,33 +69,16 @@ impl Log {
     pub(super) fn add(&mut self, batch: &Batch<'_>, txns: &[Next], found: Vec<Conflict>) {
         let chosen = &found[..self.room.saturating_sub(self.chosen.len()).min(found.len())];
         let mut images = images(batch, txns, chosen);
-        let entry = |(at, conflict): (usize, &Conflict)| LoggedConflict {
-            row: conflict.row,
-            kind: conflict.kind.name(),
-            policy: policy_of(conflict),
-            verdict: conflict.met.outcome.name(),
-            remote: images.remove(&at),
-            local_stamp: (conflict.met.by, conflict.met.hlc),
-            remote_stamp: (conflict.txn, conflict.hlc),
-        };
-        let chosen = chosen.iter().enumerate().map(entry);
-        self.chosen.extend(chosen.map(Chosen::new));
+        let entry = |(at, conflict)| Chosen::new(conflict, images.remove(&at));
+        self.chosen.extend(chosen.iter().enumerate().map(entry));
         self.conflicts.extend(found);
     }
 
     /// Adds a conflict between a row and another one that excludes it. `remote` is the incoming row.
     pub(super) fn displaced(&mut self, table: &Table, conflict: Conflict, remote: &Row<'_>) {
         if self.chosen.len() == self.conflicts.len() && self.chosen.len() < self.room {
-            let logged = LoggedConflict {
-                row: conflict.row,
-                kind: conflict.kind.name(),
-                policy: policy_of(&conflict),
-                verdict: conflict.met.outcome.name(),
-                remote: Some(json(table, remote).to_string()),
-                local_stamp: (conflict.met.by, conflict.met.hlc),
-                remote_stamp: (conflict.txn, conflict.hlc),
-            };
-            self.chosen.push(Chosen::new(logged));
+            let remote = json(table, remote).to_string();
+            self.chosen.push(Chosen::new(&conflict, Some(remote)));
         }
         self.conflicts.push(conflict);
     }
@@ -179,7 +171,7 @@ impl Log {
     }
 
     /// The batch's conflicts, to be counted when it is committed.
-    pub(super) fn met(self, shared: &Shared, batch: &Batch<'_>, executed: &KeylessMissing) -> Met {
+    pub(super) fn met(self, shared: &Shared, batch: &Batch<'_>, executed: &Executed) -> Met {
         let mut met = Met::default();
         let mut logged = self.chosen.iter().map(|chosen| chosen.id.is_some());
         let directory = shared.applier_directory();
@@ -204,39 +196,19 @@ impl Log {
             }
             *met.found.entry(class).or_default() += 1;
         }
-        executed.count(shared, &mut met.found);
-        met
-    }
-}
-
-/// Changes of tables without a key that found no row.
-pub(super) struct KeylessMissing(Vec<(TableId, &'static str, u64)>);
-
-impl KeylessMissing {
-    pub(super) fn of(executed: &Executed) -> Self {
-        let updates = executed
-            .update_missing
-            .iter()
-            .map(|(id, n)| (*id, "update_missing", *n));
-        let deletes = executed
-            .delete_missing
-            .iter()
-            .map(|(id, n)| (*id, "delete_missing", *n));
-        KeylessMissing(updates.chain(deletes).collect())
-    }
-
-    fn count(&self, shared: &Shared, found: &mut Counts) {
-        for (id, kind, count) in &self.0 {
-            let class = Class {
-                table: shared
-                    .applier_directory()
-                    .by_id(*id)
-                    .map_or_else(unnamed, |table| name(table)),
-                kind,
-                policy: NO_POLICY.to_owned(),
-            };
-            *found.entry(class).or_default() += count;
+        // Changes of tables without a key that found no row.
+        let missing = [
+            ("update_missing", &executed.update_missing),
+            ("delete_missing", &executed.delete_missing),
+        ];
+        for (kind, tables) in missing {
+            for (id, count) in tables {
+                let table = directory.by_id(*id).map_or_else(unnamed, |table| name(table));
+                let policy = NO_POLICY.to_owned();
+                *met.found.entry(Class { table, kind, policy }).or_default() += count;
+            }
         }
+        met
     }
 }
 

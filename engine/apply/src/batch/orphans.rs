@@ -13,6 +13,7 @@ use synapse_engine_statements::{ForeignKey, Orphaned, REFERRING_MAX, Reference, 
 use super::failure::Failure;
 use super::removed_references::{References, RemovedReferences};
 use crate::applier::Applier;
+use crate::columns::{leaf_with_key, names};
 use crate::feed::Next;
 use crate::orphans::{self, Keys};
 
@@ -200,18 +201,13 @@ impl Applier {
         let mut mine: Vec<Reference> = references(at_once);
         let directory = self.shared.applier_directory();
         let key = keys.at(place);
-        let leaves = key
-            .child
-            .leaves
-            .iter()
-            .filter_map(|(schema, name)| directory.get(schema, name));
-        let Some(table) = leaves.into_iter().find(|table| table.has_key()) else {
+        let Some(table) = leaf_with_key(&directory, &key.child) else {
             return Ok(mine);
         };
         if open.is_empty() {
             return Ok(mine);
         }
-        let names: Vec<String> = table.key.iter().map(|id| table.at(*id).name.clone()).collect();
+        let names = names(table, &table.key);
         let references: Vec<Reference> = references(open.clone());
         let rows = transaction.referring(key, &references, &names).await?;
         // Beyond this limit it is not looked up who wrote the rows: it is better that two nodes bring back the same row

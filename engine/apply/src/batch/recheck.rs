@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use synapse_engine_change::{Block, Change};
 use synapse_engine_context::stream::lock;
-use synapse_engine_identity::{RowId, Stamp, TxnId};
+use synapse_engine_identity::{RowId, TxnId};
 use synapse_engine_plan::{Batch, Mapping, Scope, Span, Table, Tables, left_behind, rows_of, values_brought};
-use synapse_engine_replication::{Decided, Marker, MarkerKind, Recheck};
-use synapse_engine_statements::{Begin, Session};
-use synapse_wal_types::{PgTimestamp, Xid};
+use synapse_engine_replication::{Decided, MarkerKind, Recheck};
 
 use super::failure::Failure;
 use super::{BatchOptions, values};
@@ -25,7 +23,7 @@ struct Suspects<'a> {
     /// The transactions of a peer that wrote them.
     txns: Vec<Next>,
     /// The last transaction, if any was found.
-    last: Option<(Stamp, PgTimestamp)>,
+    last: Option<Next>,
 }
 
 impl Applier {
@@ -42,9 +40,9 @@ impl Applier {
             batch,
             emptied,
             txns,
-            last: stamp,
+            last: latest,
         } = self.suspects(&recheck, &blocks);
-        let Some((stamp, commit_ts)) = stamp.filter(|_| !batch.rows.is_empty() || !emptied.is_empty()) else {
+        let Some(latest) = latest.filter(|_| !batch.rows.is_empty() || !emptied.is_empty()) else {
             lock(&self.kernel).recheck_done(&recheck);
             return Ok(());
         };
@@ -57,35 +55,32 @@ impl Applier {
         };
         let mut session = self.take_session(through)?;
         let decided = self.begin_recheck(&recheck, &batch.contested);
-        let Decided {
-            at: decided_at,
-            horizon,
-            epoch,
-        } = decided;
-        let kind = MarkerKind::Recheck { of: recheck.marker };
-        let marker = Marker {
-            kind,
-            origin,
-            first,
-            last,
-            hlc: stamp.hlc,
-            decided_at,
-            epoch: epoch.max(stamp.epoch),
-            xmin: Xid(0),
-        };
+        let (kind, span) = (MarkerKind::Recheck { of: recheck.marker }, Span { origin, first, last });
+        let begin = self.begin(kind, span, Some(&latest), &decided);
         let carry = BatchOptions {
             scope: Scope::EveryAuthor,
             unreported: self.unreported(&recheck, &batch),
             emptied,
             ..BatchOptions::of(&txns)
         };
-        let begin = Begin {
-            marker,
-            commit_ts,
-            horizon,
-            our_roidents: self.roidents.clone(),
+        let done = async {
+            let mut transaction = session.begin(begin).await?;
+            self.keep(&mut transaction, origin).await?;
+            let done = self.carry_out(&mut transaction, &batch, span, carry).await?;
+            let looked = self
+                .look_for_orphans(&mut transaction, (origin, &latest.stamp()), &[], done.gone)
+                .await?;
+            transaction.commit().await?;
+            self.applying.left_behind.take_from(&mut self.unsent, &self.kernel);
+            self.tell_orphans(looked);
+            self.reported.note((origin, last), decided.at, done.conflicts);
+            let now = self.shared.stream.clock.monotonic();
+            self.applying.conflicts.count(now, done.met);
+            // The re-check stays pending until capture has read its marker. Wait for that, so that it runs only once.
+            self.wait_for_recheck(recheck.marker).await;
+            Ok(())
         };
-        let done = self.recheck_rows(&mut session, begin, &batch, stamp, carry).await;
+        let done = done.await;
         self.sessions.insert(through, session);
         match &done {
             Ok(()) if self.kept.remove(&origin).is_some() => self.applying.orphans.noted(),
@@ -113,43 +108,6 @@ impl Applier {
         decided
     }
 
-    async fn recheck_rows(
-        &mut self,
-        session: &mut Session,
-        begin: Begin,
-        batch: &Batch<'_>,
-        stamp: Stamp,
-        carry: BatchOptions<'_>,
-    ) -> Result<(), Failure> {
-        let Marker {
-            kind: marker,
-            origin,
-            first,
-            last,
-            decided_at,
-            ..
-        } = begin.marker;
-        let span = Span { origin, first, last };
-        let mut transaction = session.begin(begin).await?;
-        self.keep(&mut transaction, origin).await?;
-        let done = self.carry_out(&mut transaction, batch, span, carry).await?;
-        let looked = self
-            .look_for_orphans(&mut transaction, (origin, &stamp), &[], done.gone)
-            .await?;
-        transaction.commit().await?;
-        self.applying.left_behind.take_from(&mut self.unsent, &self.kernel);
-        self.tell_orphans(looked);
-        self.reported.note((origin, last), decided_at, done.conflicts);
-        self.applying
-            .conflicts
-            .count(self.shared.stream.clock.monotonic(), done.met);
-        // The re-check stays pending until capture has read its marker. Wait for that, so that it runs only once.
-        if let MarkerKind::Recheck { of } = marker {
-            self.wait_for_recheck(of).await;
-        }
-        Ok(())
-    }
-
     /// Rows of the batch that a local transaction wrote between the batch's verdicts and its marker.
     fn suspects<'a>(&self, recheck: &Recheck, blocks: &'a [Arc<Block>]) -> Suspects<'a> {
         let directory = self.shared.directory();
@@ -161,12 +119,15 @@ impl Applier {
                 if txn.lsn < recheck.first || txn.lsn > recheck.last {
                     continue;
                 }
-                last = Some((block.stamp(at), txn.commit_ts));
+                let next = Next {
+                    block: Arc::clone(block),
+                    at,
+                };
                 // Conflicts of a local transaction are found by the transactions that are in conflict with it.
                 if recheck.origin != self.shared.me {
-                    let block = Arc::clone(block);
-                    txns.push(Next { block, at });
+                    txns.push(next.clone());
                 }
+                last = Some(next);
                 for change in block.changes_of(at) {
                     let Some(table) = directory.find(change.relation()) else {
                         continue;

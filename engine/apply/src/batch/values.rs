@@ -13,7 +13,7 @@ use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_context::tables::TableCatalog;
 use synapse_engine_identity::{ColumnId, Origin, RowId, Stamp, TxnId, VersionVector};
 use synapse_engine_plan::{Batch, MissingValues, Row, Values, Written, places_of};
-use synapse_engine_statements::Texts;
+use synapse_engine_statements::{Texts, Whole};
 use synapse_wal_types::Lsn;
 
 use super::failure::Failure;
@@ -25,26 +25,6 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A peer that has a copy of a damaged block gives it at once.
 const MEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A value that owns its text.
-#[derive(Clone, Debug)]
-pub(super) enum Owned {
-    Null,
-    Text(Vec<u8>),
-}
-
-impl Owned {
-    fn value(this: Option<&Self>) -> Value<'_> {
-        match this {
-            None => Value::Unchanged,
-            Some(Owned::Null) => Value::Null,
-            Some(Owned::Text(bytes)) => Value::Text(bytes),
-        }
-    }
-}
-
-/// A row of owned values, by local column.
-type OwnedRow = Vec<Option<Owned>>;
-
 /// What transactions did, as read from journals; and values that were found elsewhere.
 #[derive(Debug)]
 pub(super) struct FromJournals {
@@ -54,7 +34,7 @@ pub(super) struct FromJournals {
     /// The rows that each transaction wrote, sorted; each with the piece and the number of the change in it.
     places: HashMap<TxnId, Vec<(RowId, usize, usize)>>,
     wanted: Vec<(TxnId, RowId)>,
-    asked: HashMap<RowId, OwnedRow>,
+    asked: HashMap<RowId, Whole>,
 }
 
 impl FromJournals {
@@ -130,11 +110,11 @@ impl FromJournals {
         let mut authors = HashMap::new();
         for (txn, row) in &self.wanted {
             let known = self.written(*txn, *row)?.values;
-            if let Some(values) = known.or_else(|| self.asked.get(row).map(borrowed)) {
+            if let Some(values) = known.or_else(|| self.asked.get(row).map(Whole::row)) {
                 authors.insert((*txn, *row), values);
             }
         }
-        let filled = self.asked.iter().map(|(row, values)| (*row, borrowed(values)));
+        let filled = self.asked.iter().map(|(row, values)| (*row, values.row()));
         Ok(Values {
             authors,
             filled: filled.collect(),
@@ -148,10 +128,7 @@ impl FromJournals {
 
     /// Takes values of `columns` that were found elsewhere.
     pub(super) fn fill(&mut self, row: RowId, width: usize, columns: &[ColumnId], texts: Texts) {
-        let mut values: OwnedRow = vec![None; width];
-        for (column, text) in columns.iter().zip(texts) {
-            values[usize::from(column.0)] = Some(text.map_or(Owned::Null, Owned::Text));
-        }
+        let values = Whole::of(width, columns.iter().copied().zip(texts));
         self.asked.insert(row, values);
     }
 
@@ -165,10 +142,6 @@ impl FromJournals {
         }
         Ok(rows)
     }
-}
-
-fn borrowed(row: &OwnedRow) -> Row<'_> {
-    row.iter().map(|value| Owned::value(value.as_ref())).collect()
 }
 
 /// Columns of a row that does not exist here, with the values that the winning transactions wrote. This is for a peer

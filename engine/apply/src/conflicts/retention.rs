@@ -9,7 +9,7 @@ use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_wal_retry::{Failures, Schedule};
 use tokio_postgres::Client;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 
 /// How often the log is checked. A check looks at both ends of an index.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -57,19 +57,18 @@ async fn round(shared: &Shared, client: &mut Option<Client>) -> Result<u64, Erro
     };
     let config = &shared.config.conflicts;
     let rows_max = i64::try_from(config.keep_rows).unwrap_or(i64::MAX);
-    let old = delete_old(&connected, config.keep_for).await?;
+    let old = delete(&connected, DELETE_OLD, (&config.keep_for.as_secs_f64(), Type::FLOAT8)).await?;
     let too_many = delete_beyond(&connected, rows_max).await?;
     *client = Some(connected);
     Ok(old + too_many)
 }
 
-async fn delete_old(client: &Client, keep_for: Duration) -> Result<u64, Error> {
-    let seconds = keep_for.as_secs_f64();
+/// Repeats a statement until it finds no more to delete. `bound` says up to where it deletes.
+async fn delete(client: &Client, sql: &str, bound: (&(dyn ToSql + Sync), Type)) -> Result<u64, Error> {
+    let parameters = [bound, (&DELETED_AT_ONCE, Type::INT8)];
     let mut deleted = 0;
     loop {
-        let rows = client
-            .execute_typed(DELETE_OLD, &[(&seconds, Type::FLOAT8), (&DELETED_AT_ONCE, Type::INT8)])
-            .await?;
+        let rows = client.execute_typed(sql, &parameters).await?;
         deleted += rows;
         if rows < DELETED_AT_ONCE.unsigned_abs() {
             return Ok(deleted);
@@ -86,14 +85,5 @@ async fn delete_beyond(client: &Client, rows_max: i64) -> Result<u64, Error> {
         return Ok(0);
     };
     let last: i64 = row.try_get(0)?;
-    let mut deleted = 0;
-    loop {
-        let rows = client
-            .execute_typed(DELETE_UP_TO, &[(&last, Type::INT8), (&DELETED_AT_ONCE, Type::INT8)])
-            .await?;
-        deleted += rows;
-        if rows < DELETED_AT_ONCE.unsigned_abs() {
-            return Ok(deleted);
-        }
-    }
+    delete(client, DELETE_UP_TO, (&last, Type::INT8)).await
 }

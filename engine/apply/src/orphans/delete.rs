@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use synapse_engine_context::error::Error;
 use synapse_engine_statements::{ForeignKey, OnDelete};
 use tokio_postgres::Transaction;
-use tokio_postgres::types::Type;
 
 use super::entry::Refs;
 use super::keys::Keys;
@@ -77,14 +76,11 @@ async fn delete_rows<'k>(
 /// Whether rows refer to these values, and the referenced row does not exist.
 async fn is_orphaned(transaction: &Transaction<'_>, key: &ForeignKey, refs: &Refs) -> Result<bool, Error> {
     let sql = format!(
-        "SELECT EXISTS (SELECT FROM {} JOIN {} AS c ON {} WHERE NOT EXISTS (SELECT FROM {} AS p WHERE {}))",
-        key.sent(1),
-        key.child.rows(),
-        key.child_refers_to_sent(),
+        "SELECT EXISTS (SELECT FROM {} WHERE NOT EXISTS (SELECT FROM {} AS p WHERE {}))",
+        key.sent_with_children(),
         key.parent.rows(),
         key.parent_is_sent()
     );
-    let parameters: Vec<(_, Type)> = refs.parameters();
-    let rows = transaction.query_typed(&sql, &parameters).await?;
+    let rows = transaction.query_typed(&sql, &refs.parameters()).await?;
     Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or(false))
 }

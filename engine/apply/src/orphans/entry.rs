@@ -161,12 +161,7 @@ pub(super) async fn mark(
 
 /// Whether the referenced row exists. If so, it is locked until the transaction ends.
 pub(super) async fn stands(transaction: &Transaction<'_>, key: &ForeignKey, refs: &Refs) -> Result<bool, Error> {
-    let sql = format!(
-        "SELECT FROM {} JOIN {} AS p ON {} FOR KEY SHARE OF p",
-        key.sent(1),
-        key.parent.rows(),
-        key.parent_is_sent()
-    );
+    let sql = format!("SELECT FROM {} FOR KEY SHARE OF p", key.sent_with_parents());
     Ok(!transaction.query_typed(&sql, &refs.parameters()).await?.is_empty())
 }
 
@@ -191,11 +186,6 @@ pub(super) async fn whereabouts(
 
 /// Whether rows refer to these values. If so, one of them is locked until the transaction ends.
 pub(super) async fn referred(transaction: &Transaction<'_>, key: &ForeignKey, refs: &Refs) -> Result<bool, Error> {
-    let sql = format!(
-        "SELECT FROM {} JOIN {} AS c ON {} LIMIT 1 FOR KEY SHARE OF c",
-        key.sent(1),
-        key.child.rows(),
-        key.child_refers_to_sent()
-    );
+    let sql = format!("SELECT FROM {} LIMIT 1 FOR KEY SHARE OF c", key.sent_with_children());
     Ok(!transaction.query_typed(&sql, &refs.parameters()).await?.is_empty())
 }

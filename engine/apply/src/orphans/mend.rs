@@ -152,7 +152,7 @@ impl Mender {
         };
         let rule = in_force(&self.client, schema, table).await?;
         let mut was_refused = false;
-        let (transaction, mended) = loop {
+        let (mut transaction, (mended, mut met)) = loop {
             let mut transaction = self.client.transaction().await?;
             entry::hold(&transaction, entry).await?;
             let why = match attempt(applying, &mut transaction, keys, (key, rule), entry).await {
@@ -165,35 +165,22 @@ impl Mender {
             }
             transaction.rollback().await?;
         };
-        let (mended, met) = match mended {
-            (Mended::Stuck(why), _) => {
+        match &mended {
+            Mended::Stuck(why) => {
                 transaction.rollback().await?;
-                let mut transaction = self.client.transaction().await?;
+                transaction = self.client.transaction().await?;
                 entry::hold(&transaction, entry).await?;
-                let met = match entry.told {
+                met = match entry.told {
                     true => Met::default(),
                     false => note::note(applying, &mut transaction, key, entry, (rule, Outcome::Both)).await?,
                 };
-                entry::mark(&transaction, entry.id, "stuck", Some(&why)).await?;
-                transaction.commit().await?;
-                (Mended::Stuck(why), met)
+                entry::mark(&transaction, entry.id, "stuck", Some(why)).await?;
             }
-            (mended @ (Mended::Nothing | Mended::Restored | Mended::Deleted), met) => {
-                entry::forget(&transaction, entry.id).await?;
-                transaction.commit().await?;
-                (mended, met)
-            }
-            (Mended::Reported, met) => {
-                entry::mark(&transaction, entry.id, "reported", None).await?;
-                transaction.commit().await?;
-                (Mended::Reported, met)
-            }
-            (Mended::Displaced, met) => {
-                entry::mark(&transaction, entry.id, "displaced", None).await?;
-                transaction.commit().await?;
-                (Mended::Displaced, met)
-            }
-        };
+            Mended::Nothing | Mended::Restored | Mended::Deleted => entry::forget(&transaction, entry.id).await?,
+            Mended::Reported => entry::mark(&transaction, entry.id, "reported", None).await?,
+            Mended::Displaced => entry::mark(&transaction, entry.id, "displaced", None).await?,
+        }
+        transaction.commit().await?;
         applying.conflicts.count(applying.shared.stream.clock.monotonic(), met);
         tell(applying, entry, &mended);
         Ok(())

@@ -10,6 +10,7 @@ use tokio_postgres::types::Type;
 use super::Rule;
 use super::entry::Entry;
 use crate::applying::Applying;
+use crate::columns::leaf_with_key;
 use crate::conflicts::{Class, Met};
 
 /// The kind of these conflicts.
@@ -42,12 +43,7 @@ pub(super) async fn note(
     entry: &Entry,
     (rule, outcome): (Rule, Outcome),
 ) -> Result<Met, Error> {
-    let count = format!(
-        "SELECT count(*) FROM {} JOIN {} AS c ON {}",
-        key.sent(1),
-        key.child.rows(),
-        key.child_refers_to_sent()
-    );
+    let count = format!("SELECT count(*) FROM {}", key.sent_with_children());
     let rows = transaction.query_typed(&count, &entry.refs.parameters()).await?;
     let found = rows.first().map(|row| row.try_get::<_, i64>(0)).transpose()?;
     let found = found.unwrap_or(0).unsigned_abs();
@@ -94,12 +90,7 @@ async fn insert(
     (rule, outcome, room): (Rule, Outcome, u64),
 ) -> Result<u64, Error> {
     let directory = applying.shared.directory();
-    let tables = key
-        .child
-        .leaves
-        .iter()
-        .filter_map(|(schema, name)| directory.get(schema, name));
-    let table = tables.into_iter().find(|table| table.has_key());
+    let table = leaf_with_key(&directory, &key.child);
     let names: Vec<&str> = table.map_or_else(Vec::new, |table| {
         table.key.iter().map(|id| table.at(*id).name.as_str()).collect()
     });
@@ -114,7 +105,7 @@ async fn insert(
          'transaction', e.gone_by ->> 'transaction'), \
          CASE WHEN pg_column_size(i.image) > {IMAGE_BYTES_MAX} \
          THEN to_jsonb(format('left out: %s bytes', pg_column_size(i.image))) ELSE i.image END \
-         FROM {} JOIN {} AS c ON {} JOIN synapse.orphans e ON e.id = {id}::bigint \
+         FROM {} JOIN synapse.orphans e ON e.id = {id}::bigint \
          JOIN pg_class r ON r.oid = c.tableoid JOIN pg_namespace n ON n.oid = r.relnamespace \
          CROSS JOIN LATERAL pg_xact_commit_timestamp_origin(c.xmin) AS w \
          LEFT JOIN pg_replication_origin o ON o.roident = w.roident AND starts_with(o.roname, {prefix}::text) \
@@ -122,9 +113,7 @@ async fn insert(
          {me}::text) AS node) AS a \
          CROSS JOIN LATERAL (SELECT {} AS image OFFSET 0) AS i LIMIT {limit}::bigint",
         part_of_image("c", &names),
-        key.sent(1),
-        key.child.rows(),
-        key.child_refers_to_sent(),
+        key.sent_with_children(),
         key.child.image("c"),
     );
     let limit = i64::try_from(room).unwrap_or(i64::MAX);

@@ -1,13 +1,14 @@
 //! The rule for rows whose foreign key refers to a missing row, by the table that they are in.
 
-use std::fmt;
 use std::str::FromStr;
 
+use strum::VariantArray;
 use synapse_engine_context::error::Error;
 use tokio_postgres::GenericClient;
 
 /// The rule of a table with foreign keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, strum::Display, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Rule {
     /// The referenced row comes back as it was.
     #[default]
@@ -24,22 +25,9 @@ pub enum Rule {
 pub struct InvalidRule(String);
 
 impl Rule {
-    /// Every rule by its name.
-    const ALL: [Rule; 3] = [Rule::RestoreParent, Rule::DeleteChild, Rule::Report];
-
     /// Its name in commands, logs and tables.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Rule::RestoreParent => "restore-parent",
-            Rule::DeleteChild => "delete-child",
-            Rule::Report => "report",
-        }
-    }
-}
-
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -47,7 +35,7 @@ impl FromStr for Rule {
     type Err = InvalidRule;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let found = Rule::ALL.into_iter().find(|rule| rule.name() == text.trim());
+        let found = Rule::VARIANTS.iter().copied().find(|rule| rule.name() == text.trim());
         found.ok_or_else(|| InvalidRule(text.chars().take(200).collect()))
     }
 }

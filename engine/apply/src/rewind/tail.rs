@@ -6,18 +6,19 @@ use std::sync::{Arc, Mutex};
 use synapse_engine_change::{Change, Part};
 use synapse_engine_context::damage::{self, RESYNC};
 use synapse_engine_context::error::{AskError, Error};
-use synapse_engine_context::messages::{Answer, Request, StandingRows, TableShape};
+use synapse_engine_context::messages::{Answer, Request, StandingRows};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::{NodeKernel, lock};
-use synapse_engine_identity::{ColumnId, NodeId, VersionVector};
+use synapse_engine_identity::{NodeId, VersionVector};
 use synapse_engine_links::peer_rpc::ask;
 use synapse_engine_plan::Mapping;
 use synapse_engine_plan::undo::{Touched, Undo, Without};
 use synapse_engine_setup::{OF_CELLS, SCHEMA};
-use synapse_engine_statements::Whole;
+use synapse_engine_statements::{Whole, writable};
 use synapse_wal_types::{Lsn, Xid};
 
 use crate::batch::Failure;
+use crate::columns::{key_texts, shape};
 use crate::feed::Next;
 
 /// About what a row takes in memory besides its values, for each column.
@@ -174,18 +175,7 @@ impl Tail {
         applied: &VersionVector,
     ) -> Result<(), Error> {
         let table = &touched.table;
-        let columns: Vec<ColumnId> = (0..table.width())
-            .map(ColumnId)
-            .filter(|id| table.at(*id).writable)
-            .collect();
-        let names = |ids: &[ColumnId]| ids.iter().map(|id| table.at(*id).name.clone()).collect();
-        let texts = |key: &Whole| {
-            table
-                .key
-                .iter()
-                .map(|id| key.row()[usize::from(id.0)].flat().1.to_vec())
-                .collect()
-        };
+        let columns = writable(table);
         let mut unknown: Vec<_> = touched
             .rows
             .values_mut()
@@ -193,13 +183,8 @@ impl Tail {
             .collect();
         for rows in unknown.chunks_mut(KEYS_MAX) {
             let wanted = StandingRows {
-                table: TableShape {
-                    schema: table.schema.clone(),
-                    table: table.name.clone(),
-                    columns: names(&columns),
-                    key: names(&table.key),
-                },
-                keys: rows.iter().map(|(key, _)| texts(key)).collect(),
+                table: shape(table, &columns),
+                keys: rows.iter().map(|(key, _)| key_texts(table, &key.row())).collect(),
                 applied: applied.clone(),
             };
             let (mut asked, mut found) = (ask(shared, peer, Request::StandingRows(wanted)).await?, Vec::new());

@@ -19,7 +19,7 @@ pub(super) struct Carrier {
 impl Capture {
     /// Takes one message of the carrier with this key in [`Streams`].
     pub(super) async fn unpack(&mut self, key: u32, content: &[u8]) -> Result<(), Error> {
-        let mut carrier = self.streams.carrier(key).take();
+        let mut carrier = self.streams.of(key).carrier.take();
         for message in parts::messages(content) {
             match (decode(message?, InStream::No)?, &mut carrier) {
                 (Message::BeginPrepare(it), None) => {
@@ -45,7 +45,7 @@ impl Capture {
                 (_, None) => return Err(Error::Refused("a carrier does not name its transaction".to_owned())),
             }
         }
-        *self.streams.carrier(key) = carrier;
+        self.streams.of(key).carrier = carrier;
         Ok(())
     }
 

@@ -111,8 +111,7 @@ impl GivenUp {
         }
         let (schema, name) = (text("table_schema")?, text("table_name")?);
         let known = directory.get(schema, name)?;
-        let mut tables = directory.catalog.tables.iter();
-        let table = tables.find(|table| table.schema == schema && table.name == name)?;
+        let table = directory.catalog.find(schema, name)?;
         let key: serde_json::Value = serde_json::from_str(text("key")?).ok()?;
         let is_key = |name: &str| known.key.iter().any(|id| known.at(*id).name == name);
         let columns = table.columns.iter().filter(|column| column.generated == Generated::No);

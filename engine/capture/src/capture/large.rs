@@ -28,7 +28,7 @@ impl Capture {
         for chunk in stream.replay() {
             let chunk = chunk?;
             any = true;
-            self.relations.check(&chunk).await?;
+            self.relations.check(&chunk)?;
             self.count(chunk.len());
             if is_write && !stamped.durable_first {
                 self.note(stamp, &chunk);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use synapse_engine_change::{ChangeSet, Column, Identity, OpCode, Relation, Value};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
-use synapse_engine_context::tables::{TableCatalog, from_relation};
+use synapse_engine_context::tables::{self, from_relation};
 use synapse_engine_plan::Mapping;
 use synapse_engine_setup::{Fingerprint, OF_CELLS, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
 use synapse_wal_pgoutput as pgoutput;
@@ -31,15 +31,11 @@ pub(super) struct Relations {
 
 impl Relations {
     pub(super) fn new(shared: Arc<Shared>, sql: tokio_postgres::Client) -> Self {
-        let patterns = shared.config.replication.exclude.iter();
-        let exclude = patterns
-            .map(|p| p.parse().expect("the configuration was checked when it was read"))
-            .collect();
         Relations {
+            exclude: tables::exclusions(&shared),
             shared,
             sql,
             versions: Versions::default(),
-            exclude,
             converted: HashMap::new(),
             mappings: HashMap::new(),
             kept_for: Fingerprint(0),
@@ -106,11 +102,11 @@ impl Relations {
     }
 
     /// Makes sure that every relation of `set` has a mapping. Relations that come back from a spool are new values.
-    pub(super) async fn check(&mut self, set: &ChangeSet) -> Result<(), Error> {
+    pub(super) fn check(&mut self, set: &ChangeSet) -> Result<(), Error> {
         let now = self.shared.directory().fingerprint;
         for relation in set.parts().0 {
             if self.mappings.get(relation).is_none_or(|(from, _)| *from != now) {
-                let mapping = self.map(relation).await?;
+                let mapping = self.map(relation)?;
                 self.mappings.insert(Arc::clone(relation), (now, mapping));
             }
         }
@@ -151,7 +147,7 @@ impl Relations {
             None
         } else {
             if !is(relation, OUTBOX) && self.is_outdated(relation).await? {
-                self.refresh().await?;
+                tables::refresh(&self.shared, &mut self.sql).await?;
             }
             Some(Arc::new(self.ours(relation)))
         };
@@ -205,7 +201,7 @@ impl Relations {
         }
     }
 
-    async fn map(&mut self, relation: &Arc<Relation>) -> Result<Mapping, Error> {
+    fn map(&self, relation: &Arc<Relation>) -> Result<Mapping, Error> {
         let directory = self.shared.directory();
         if let Some(table) = directory.get(&relation.schema, &relation.name)
             && let Ok(mapping) = Mapping::of_applied(relation, table)
@@ -215,12 +211,6 @@ impl Relations {
         // The catalogue has changed since this transaction, so the relation's own description is used.
         let table = Arc::new(from_relation(relation, &self.shared.numbers));
         Mapping::new(relation, &table).map_err(|error| Error::Refused(error.to_string()))
-    }
-
-    async fn refresh(&mut self) -> Result<(), Error> {
-        let directory = TableCatalog::read(&mut self.sql, &self.exclude, &self.shared.numbers).await?;
-        self.shared.set_directory(directory);
-        Ok(())
     }
 }
 

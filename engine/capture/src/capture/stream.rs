@@ -21,7 +21,7 @@ pub(super) struct Stream {
     pub(super) open: ChangeSet,
     pub(super) spool: Option<Spool>,
     /// Whether it is our applier's own transaction. None of its changes are kept.
-    ours: bool,
+    pub(super) ours: bool,
     /// Whether it has asked to be provisional.
     pub(super) marked: bool,
     /// Whether it says that a carrier has its changes.
@@ -47,24 +47,17 @@ impl Streams {
         }
     }
 
-    pub(super) fn open(&mut self, xid: u32) -> &mut ChangeSet {
-        &mut self.streams.entry(xid).or_default().open
-    }
-
-    pub(super) fn set_ours(&mut self, xid: u32) {
-        self.streams.entry(xid).or_default().ours = true;
+    /// The transaction `xid`. It is begun if it is not known.
+    pub(super) fn of(&mut self, xid: u32) -> &mut Stream {
+        self.streams.entry(xid).or_default()
     }
 
     pub(super) fn hear(&mut self, xid: u32, prefix: &str) {
         if prefix == MARK {
-            self.streams.entry(xid).or_default().marked = true;
+            self.of(xid).marked = true;
         } else if prefix == CARRIED {
-            self.streams.entry(xid).or_default().is_carried = true;
+            self.of(xid).is_carried = true;
         }
-    }
-
-    pub(super) fn carrier(&mut self, xid: u32) -> &mut Option<Box<Carrier>> {
-        &mut self.streams.entry(xid).or_default().carrier
     }
 
     pub(super) fn is_ours(&self, xid: u32) -> bool {
@@ -95,7 +88,7 @@ impl Streams {
         if xid == subxid {
             return self.take(xid).remove();
         }
-        self.streams.entry(xid).or_default().aborted.insert(subxid);
+        self.of(xid).aborted.insert(subxid);
         Ok(())
     }
 

@@ -27,11 +27,6 @@ use crate::verify::read::tables_with;
 /// How long the other nodes may take to return their rows, while the rows are locked here.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
-/// Settings of a repair session. Application triggers and foreign keys do not act on rows that are only written again;
-/// they do not at the peers either. Row security is off because a policy that hides rows would leave them unrepaired.
-/// The session sets no replication origin and writes no marker, so its transaction counts as a local one.
-const ORDINARY: &str = "SET session_replication_role = replica; SET row_security = off";
-
 /// Row values by node and key.
 type Values = BTreeMap<NodeId, BTreeMap<RowKey, RowValues>>;
 
@@ -71,7 +66,10 @@ pub fn execute<'a>(shared: &'a Arc<Shared>, wanted: &'a RepairRows) -> BoxFuture
 
 async fn connect(shared: &Shared) -> Result<Client, Error> {
     let client = sql::connect(shared, "repair").await?;
-    client.batch_execute(ORDINARY).await?;
+    // Application triggers and foreign keys do not act on rows that are only written again; they do not at the peers
+    // either. Row security is off because a policy that hides rows would leave them unrepaired. The session sets no
+    // replication origin and writes no marker, so its transaction counts as a local one.
+    client.batch_execute(sql::WITHOUT_TRIGGERS).await?;
     let row = client
         .query_one("SELECT to_regclass('synapse.repair_log') IS NOT NULL", &[])
         .await?;
@@ -104,19 +102,13 @@ async fn look(
     catalog: &Catalog,
     keys: Vec<RowKey>,
 ) -> Result<Vec<(RowKey, Readings)>, Error> {
-    let mut nodes = Vec::with_capacity(wanted.nodes.len());
     let others = wanted.nodes.iter().filter(|node| **node != shared.me.node);
     let others = others
         .map(|node| async { Ok::<_, AskError>((*node, collect::rows(shared, *node, &wanted.part, &keys).await?)) });
     let others: BTreeMap<NodeId, Readings> = try_join_all(others).await.map_err(Error::from)?.into_iter().collect();
     let own = within::readings(transaction, &wanted.part, catalog, &keys).await?;
-    for node in &wanted.nodes {
-        nodes.push(match others.get(node) {
-            Some(readings) => readings.clone(),
-            None => own.clone(),
-        });
-    }
-    let rows = crate::verify::recheck_differences::by_key(nodes, keys.len());
+    let nodes = wanted.nodes.iter().map(|node| others.get(node).unwrap_or(&own).clone());
+    let rows = collect::by_key(nodes.collect(), keys.len());
     Ok(keys.into_iter().zip(rows).collect())
 }
 

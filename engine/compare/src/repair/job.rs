@@ -15,7 +15,7 @@ use super::outcome::TableOutcome;
 use super::{By, Consent, RepairError, RepairRequest, equal_keys, written};
 use crate::verify::compare::{Readings, Suspects};
 use crate::verify::plan::TablePlan;
-use crate::verify::recheck_differences::{by_key, recheck_differences};
+use crate::verify::recheck_differences::recheck_differences;
 use crate::verify::tell::{Step, Tell};
 use crate::verify::{Comparing, VerifyError, collect};
 use crate::wait::wait;
@@ -152,9 +152,7 @@ impl Job<'_> {
 
     /// Counts the rows among `keys` that still differ once all nodes have applied everything.
     async fn still_different(&self, keys: Vec<RowKey>) -> Result<u64, RepairError> {
-        let reading = self.plan.nodes.iter();
-        let reading = reading.map(|node| collect::rows(self.shared, *node, &self.plan.part, &keys));
-        let readings = by_key(try_join_all(reading).await?, keys.len());
+        let readings = collect::readings(self.shared, self.plan, &keys).await?;
         let suspects: Suspects = keys.into_iter().zip(readings).collect();
         Ok(recheck_differences(self.shared, self.plan, suspects, self.tell)
             .await?

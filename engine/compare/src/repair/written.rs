@@ -10,15 +10,13 @@ use synapse_engine_context::messages::{Answer, Request, RowKey, TablePart, Writt
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask;
+use synapse_engine_statements::ORIGIN_PREFIX;
 use tokio::sync::mpsc;
 use tokio_postgres::Row;
 
 use super::statement;
 use crate::verify::collect::in_requests;
-use crate::verify::read::{Reader, by_column, give, key, key_width, parameters, tables_with};
-
-/// The prefix of the daemons' replication origins: `synapse_<node>_<incarnation>`.
-const ORIGIN_PREFIX: &str = "synapse_";
+use crate::verify::read::{by_column, give, key, key_width, parameters, tables_with};
 
 /// Asks `node` when these rows were written. Rows that it does not have are left out.
 pub(super) async fn collect(
@@ -54,8 +52,6 @@ pub fn written<'a>(
     Box::pin(async move {
         let sql = statement::written(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
-        let reader = Reader::connect(shared, part).await?;
-        let rows = reader.query(&sql, &parameters(&columns)).await?;
         let me = shared.me.node;
         let width = key_width(part);
         let read = |row: &Row| {
@@ -66,13 +62,11 @@ pub fn written<'a>(
             };
             Ok((key(row, width)?, written))
         };
-        give(rows, parts, read, Answer::Written).await?;
-        reader.done();
-        Ok(())
+        give(shared, part, &sql, &parameters(&columns), parts, read, Answer::Written).await
     })
 }
 
-/// The node that such a replication origin names.
+/// The node that a daemon's replication origin names: `synapse_<node>_<incarnation>`.
 fn author(origin: &str) -> Option<NodeId> {
     let (node, _) = origin.strip_prefix(ORIGIN_PREFIX)?.rsplit_once('_')?;
     node.parse().ok()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use synapse_engine_context::error::AskError;
 use synapse_engine_context::messages::{Answer, Digest, Request, RowKey, RowValues, TablePart};
 use synapse_engine_context::shared::Shared;
@@ -10,6 +11,7 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{Asked, ask};
 
 use super::compare::Readings;
+use super::plan::TablePlan;
 
 /// The most bytes of keys in one request, roughly. A link takes messages of up to 1 MiB.
 const KEY_BYTES_MAX: usize = 400_000;
@@ -25,15 +27,8 @@ pub(super) async fn digests(
     part: &TablePart,
     buckets: u32,
 ) -> Result<BTreeMap<u32, Digest>, AskError> {
-    let mut asked = ask(
-        shared,
-        node,
-        Request::Digest {
-            part: part.clone(),
-            buckets,
-        },
-    )
-    .await?;
+    let part = part.clone();
+    let mut asked = ask(shared, node, Request::Digest { part, buckets }).await?;
     let mut digests = BTreeMap::new();
     while let Some(answer) = asked.next().await? {
         let Answer::Digests(more) = answer else {
@@ -72,6 +67,27 @@ pub async fn rows(shared: &Arc<Shared>, node: NodeId, part: &TablePart, keys: &[
         readings.extend(keys.iter().map(|key| found.get(key).copied()));
     }
     Ok(readings)
+}
+
+/// Asks all nodes of a plan for the rows with these keys. Returns the readings of each key.
+pub(crate) async fn readings(
+    shared: &Arc<Shared>,
+    plan: &TablePlan,
+    keys: &[RowKey],
+) -> Result<Vec<Readings>, AskError> {
+    let reading = plan.nodes.iter().map(|node| rows(shared, *node, &plan.part, keys));
+    Ok(by_key(try_join_all(reading).await?, keys.len()))
+}
+
+/// Turns one list per node into one list per key.
+pub(crate) fn by_key(nodes: Vec<Readings>, keys: usize) -> Vec<Readings> {
+    let mut rows = vec![Vec::with_capacity(nodes.len()); keys];
+    for node in nodes {
+        for (row, reading) in rows.iter_mut().zip(node) {
+            row.push(reading);
+        }
+    }
+    rows
 }
 
 async fn rows_of(mut asked: Asked, node: NodeId) -> Result<BTreeMap<RowKey, Digest>, AskError> {

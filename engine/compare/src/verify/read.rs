@@ -12,7 +12,7 @@ use synapse_engine_context::tables::{TableCatalog, fitting};
 use synapse_engine_statements::{Until, see_names};
 use tokio::sync::mpsc;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{CancelToken, Client, Row, RowStream};
+use tokio_postgres::{CancelToken, Row};
 
 use super::statement;
 
@@ -28,40 +28,12 @@ pub(crate) async fn tables_with(shared: &Shared, part: &TablePart) -> Result<Arc
     fitting(shared, |it| it.has(&part.schema, &part.table, &part.columns)).await
 }
 
-/// A session that reads rows. If the asker goes away before the end, the running statement is cancelled.
-pub(crate) struct Reader {
-    client: Client,
-    cancel: Option<(CancelToken, sql::Tls)>,
-}
+/// Cancels a session's statement when it is dropped, as when the asker goes away before the end.
+struct Running(Option<(CancelToken, sql::Tls)>);
 
-impl Reader {
-    pub(crate) async fn connect(shared: &Shared, part: &TablePart) -> Result<Self, Error> {
-        let client = sql::connect(shared, "verify").await?;
-        // Row security is off because a policy that hides rows from this session would also hide differences.
-        client
-            .batch_execute("SET row_security = off; SET default_transaction_read_only = on")
-            .await?;
-        if let Some(table) = tables_with(shared, part).await?.get(&part.schema, &part.table) {
-            see_names(&client, table, Until::Disconnect).await?;
-        }
-        let tls = sql::Server::of(&shared.config.postgres.dsn)?.tls;
-        let cancel = Some((client.cancel_token(), tls));
-        Ok(Reader { client, cancel })
-    }
-
-    pub(crate) async fn query(&self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<RowStream, Error> {
-        Ok(self.client.query_raw(sql, parameters.iter().copied()).await?)
-    }
-
-    /// Marks the statement as finished, so that nothing is cancelled.
-    pub(crate) fn done(mut self) {
-        self.cancel = None;
-    }
-}
-
-impl Drop for Reader {
+impl Drop for Running {
     fn drop(&mut self) {
-        if let Some((cancel, tls)) = self.cancel.take() {
+        if let Some((cancel, tls)) = self.0.take() {
             tokio::spawn(async move { cancel.cancel_query(tls).await });
         }
     }
@@ -76,8 +48,7 @@ pub fn digests<'a>(
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         check_buckets(buckets)?;
-        let reader = Reader::connect(shared, part).await?;
-        let rows = reader.query(&statement::digests(part, buckets), &[]).await?;
+        let sql = statement::digests(part, buckets);
         let read = |row: &Row| {
             let (bucket, count): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
             let bucket = u32::try_from(bucket).map_err(|_| unexpected("a bucket"))?;
@@ -90,9 +61,7 @@ pub fn digests<'a>(
                 },
             ))
         };
-        give(rows, parts, read, Answer::Digests).await?;
-        reader.done();
-        Ok(())
+        give(shared, part, &sql, &[], parts, read, Answer::Digests).await
     })
 }
 
@@ -107,11 +76,8 @@ pub fn keys<'a>(
     Box::pin(async move {
         check_buckets(buckets)?;
         let wanted: Vec<i64> = wanted.iter().map(|bucket| i64::from(*bucket)).collect();
-        let reader = Reader::connect(shared, part).await?;
-        let rows = reader.query(&statement::keys(part, buckets), &[&wanted]).await?;
-        give(rows, parts, |row| key_and_digest(row, part), Answer::Rows).await?;
-        reader.done();
-        Ok(())
+        let (sql, read) = (statement::keys(part, buckets), |row: &Row| key_and_digest(row, part));
+        give(shared, part, &sql, &[&wanted], parts, read, Answer::Rows).await
     })
 }
 
@@ -125,11 +91,8 @@ pub fn rows<'a>(
     Box::pin(async move {
         let sql = statement::rows(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
-        let reader = Reader::connect(shared, part).await?;
-        let rows = reader.query(&sql, &parameters(&columns)).await?;
-        give(rows, parts, |row| key_and_digest(row, part), Answer::Rows).await?;
-        reader.done();
-        Ok(())
+        let read = |row: &Row| key_and_digest(row, part);
+        give(shared, part, &sql, &parameters(&columns), parts, read, Answer::Rows).await
     })
 }
 
@@ -143,22 +106,32 @@ pub fn values<'a>(
     Box::pin(async move {
         let sql = statement::values(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
-        let reader = Reader::connect(shared, part).await?;
-        let rows = reader.query(&sql, &parameters(&columns)).await?;
-        let width = key_width(part);
-        give(rows, parts, |row| row_values(row, width), Answer::Values).await?;
-        reader.done();
-        Ok(())
+        let read = |row: &Row| row_values(row, key_width(part));
+        give(shared, part, &sql, &parameters(&columns), parts, read, Answer::Values).await
     })
 }
 
-/// Reads rows and sends them in parts, no faster than the receiver takes them.
-pub async fn give<T>(
-    rows: RowStream,
+/// Runs a query about `table` in a session of its own. Sends its rows in parts, no faster than the receiver takes them.
+pub(crate) async fn give<T>(
+    shared: &Shared,
+    table: &TablePart,
+    query: &str,
+    parameters: &[&(dyn ToSql + Sync)],
     parts: &mpsc::Sender<Answer>,
     read: impl Fn(&Row) -> Result<T, Error>,
     answer: impl Fn(Vec<T>) -> Answer,
 ) -> Result<(), Error> {
+    let client = sql::connect(shared, "verify").await?;
+    // Row security is off because a policy that hides rows from this session would also hide differences.
+    client
+        .batch_execute("SET row_security = off; SET default_transaction_read_only = on")
+        .await?;
+    if let Some(table) = tables_with(shared, table).await?.get(&table.schema, &table.table) {
+        see_names(&client, table, Until::Disconnect).await?;
+    }
+    let tls = sql::Server::of(&shared.config.postgres.dsn)?.tls;
+    let mut running = Running(Some((client.cancel_token(), tls)));
+    let rows = client.query_raw(query, parameters.iter().copied()).await?;
     pin_mut!(rows);
     let mut part = Vec::new();
     while let Some(row) = rows.next().await {
@@ -171,6 +144,8 @@ pub async fn give<T>(
         // An error means that the receiver is gone. The answer is complete anyway.
         let _ = parts.send(answer(part)).await;
     }
+    // The statement is finished, so nothing is cancelled.
+    running.0 = None;
     Ok(())
 }
 

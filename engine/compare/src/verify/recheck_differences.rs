@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use synapse_engine_context::messages::RowKey;
 use synapse_engine_context::shared::Shared;
 use tokio::time::Instant;
@@ -43,11 +42,7 @@ pub(crate) async fn recheck_differences(
             Some(Reason::Timeout) => return Err(unsettled(suspects.len(), waited.detail.unwrap_or_default())),
         };
         let (keys, first): (Vec<RowKey>, Vec<Readings>) = suspects.into_iter().unzip();
-        let reading = plan
-            .nodes
-            .iter()
-            .map(|node| collect::rows(shared, *node, &plan.part, &keys));
-        let second = by_key(try_join_all(reading).await?, keys.len());
+        let second = collect::readings(shared, plan, &keys).await?;
         suspects = Suspects::new();
         for ((key, first), second) in keys.into_iter().zip(first).zip(second) {
             match judge(&first, &second, between) {
@@ -63,15 +58,4 @@ pub(crate) async fn recheck_differences(
         }
     }
     Ok(different)
-}
-
-/// Turns one list per node into one list per key.
-pub(crate) fn by_key(nodes: Vec<Readings>, keys: usize) -> Vec<Readings> {
-    let mut rows = vec![Vec::with_capacity(nodes.len()); keys];
-    for node in nodes {
-        for (row, reading) in rows.iter_mut().zip(node) {
-            row.push(reading);
-        }
-    }
-    rows
 }

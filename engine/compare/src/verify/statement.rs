@@ -11,11 +11,15 @@ const FIRST_USER_OID: u32 = 16_384;
 /// A row as text. Different rows have different text, because a record's text quotes its fields and distinguishes NULL
 /// from the empty string.
 fn record(columns: &[String]) -> String {
-    let columns: Vec<String> = columns
+    format!("ROW({})::text", each(columns, |column| column))
+}
+
+/// A list with one expression for each of these columns of `t`.
+fn each(columns: &[String], form: impl Fn(String) -> String) -> String {
+    let expressions = columns
         .iter()
-        .map(|column| format!("t.{}", escape_identifier(column)))
-        .collect();
-    format!("ROW({})::text", columns.join(", "))
+        .map(|name| form(format!("t.{}", escape_identifier(name))));
+    expressions.collect::<Vec<_>>().join(", ")
 }
 
 fn row_md5(part: &TablePart) -> String {
@@ -97,19 +101,12 @@ pub fn rows(part: &TablePart, catalog: &Catalog) -> String {
 /// Selects the key columns as text, the key as JSON, and two arrays: the columns as JSON and their MD5s. Parameters are
 /// as in [`rows`].
 pub fn values(part: &TablePart, catalog: &Catalog) -> String {
-    let each = |form: &dyn Fn(String) -> String| {
-        let columns: Vec<String> = part
-            .columns
-            .iter()
-            .map(|c| form(format!("t.{}", escape_identifier(c))))
-            .collect();
-        format!("ARRAY[{}]::text[]", columns.join(", "))
-    };
-    let json = each(&|column| format!("coalesce(to_json({column})::text, 'null')"));
-    let digests = each(&|column| format!("md5(ROW({column})::text)"));
+    let array = |form: fn(String) -> String| format!("ARRAY[{}]::text[]", each(&part.columns, form));
+    let json = array(|column| format!("coalesce(to_json({column})::text, 'null')"));
+    let digests = array(|column| format!("md5(ROW({column})::text)"));
     let key = if part.key.is_empty() { &part.columns } else { &part.key };
-    let key: Vec<String> = key.iter().map(|c| format!("t.{}", escape_identifier(c))).collect();
-    let key_json = format!("(SELECT row_to_json(x.*)::text FROM (SELECT {}) x)", key.join(", "));
+    let key = each(key, |column| column);
+    let key_json = format!("(SELECT row_to_json(x.*)::text FROM (SELECT {key}) x)");
     if part.key.is_empty() {
         let r = row_md5(part);
         let from = from(part);
@@ -124,12 +121,7 @@ pub fn values(part: &TablePart, catalog: &Catalog) -> String {
 }
 
 pub(crate) fn key_texts(part: &TablePart) -> String {
-    let texts: Vec<String> = part
-        .key
-        .iter()
-        .map(|column| text(&format!("t.{}", escape_identifier(column))))
-        .collect();
-    texts.join(", ")
+    each(&part.key, |column| text(&column))
 }
 
 /// The text from the type's output function. A cast to text would trim a `bpchar`.

@@ -4,14 +4,14 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::{ForeignKey, Pair, Related};
-use crate::name::cast_type;
+use crate::name::{cast_type, commas, qualified, text_array};
 
 impl Related {
     /// The table for a `FROM` clause: with its partitions, but without tables that inherit from it, because foreign
     /// keys ignore those.
     #[must_use]
     pub fn rows(&self) -> String {
-        let name = format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name));
+        let name = qualified(&self.schema, &self.name);
         if self.partitioned { name } else { format!("ONLY {name}") }
     }
 
@@ -41,20 +41,15 @@ impl Related {
             let (key, column) = (escape_literal(name), escape_identifier(name));
             format!("({image} ->> {key})::{} AS {column}", cast_type(type_sql))
         });
-        format!("SELECT {}", values.collect::<Vec<_>>().join(", "))
+        format!("SELECT {}", commas(values))
     }
 
     /// The INSERT statement for the row whose image is `image`.
     #[must_use]
     pub fn insert_image(&self, image: &str) -> String {
-        let names: Vec<String> = self.columns.iter().map(|(name, _)| escape_identifier(name)).collect();
-        format!(
-            "INSERT INTO {}.{} ({}) OVERRIDING SYSTEM VALUE {}",
-            escape_identifier(&self.schema),
-            escape_identifier(&self.name),
-            names.join(", "),
-            self.of_image(image)
-        )
+        let names = commas(self.columns.iter().map(|(name, _)| escape_identifier(name)));
+        let (table, row) = (qualified(&self.schema, &self.name), self.of_image(image));
+        format!("INSERT INTO {table} ({names}) OVERRIDING SYSTEM VALUE {row}")
     }
 }
 
@@ -62,49 +57,44 @@ impl ForeignKey {
     /// The sent rows for a `FROM` clause: one `text[]` parameter for each column, from `$first` on.
     #[must_use]
     pub fn sent(&self, first: usize) -> String {
-        let list = |each: &dyn Fn(usize) -> String| {
-            let all: Vec<String> = (0..self.columns.len()).map(each).collect();
-            all.join(", ")
-        };
-        format!(
-            "unnest({}) WITH ORDINALITY AS u({}, ord)",
-            list(&|at| format!("${}::text[]", at + first)),
-            list(&|at| format!("c{at}"))
-        )
+        let arrays = commas((0..self.columns.len()).map(|at| format!("${}::text[]", at + first)));
+        let names = commas((0..self.columns.len()).map(|at| format!("c{at}")));
+        format!("unnest({arrays}) WITH ORDINALITY AS u({names}, ord)")
+    }
+
+    /// The rows sent from `$1` on, joined with the rows `p` that they name.
+    #[must_use]
+    pub fn sent_with_parents(&self) -> String {
+        let (sent, parent) = (self.sent(1), self.parent.rows());
+        format!("{sent} JOIN {parent} AS p ON {}", self.parent_is_sent())
+    }
+
+    /// The rows sent from `$1` on, joined with the rows `c` that refer to them.
+    #[must_use]
+    pub fn sent_with_children(&self) -> String {
+        let (sent, child) = (self.sent(1), self.child.rows());
+        format!("{sent} JOIN {child} AS c ON {}", self.child_refers_to_sent())
     }
 
     /// The SQL condition that `p` is the row that the sent row names.
     #[must_use]
     pub fn parent_is_sent(&self) -> String {
         self.all(|at, pair| {
-            let Pair {
-                parent,
-                parent_type,
-                same,
-                ..
-            } = pair;
-            format!("p.{} {same} u.c{at}::{parent_type}", escape_identifier(parent))
+            let parent = escape_identifier(&pair.parent);
+            format!("p.{parent} {} u.c{at}::{}", pair.same, pair.parent_type)
         })
     }
 
     /// A query that tells whether the row sent from `$1` on exists, and whether it is displaced, both in one snapshot.
     #[must_use]
     pub fn parent_whereabouts(&self) -> String {
-        let values = self.columns.iter().map(
-            |Pair {
-                 parent, parent_type, ..
-             }| {
-                format!(
-                    "(d.image ->> {})::{parent_type} AS {}",
-                    escape_literal(parent),
-                    escape_identifier(parent)
-                )
-            },
-        );
-        let values = values.collect::<Vec<_>>().join(", ");
+        let values = commas(self.columns.iter().map(|pair| {
+            let (key, column) = (escape_literal(&pair.parent), escape_identifier(&pair.parent));
+            format!("(d.image ->> {key})::{} AS {column}", pair.parent_type)
+        }));
         let leaves = self.parent.leaves.iter();
         let leaves = leaves.map(|(schema, name)| format!("({}, {})", escape_literal(schema), escape_literal(name)));
-        let of_parent = match leaves.collect::<Vec<_>>().join(", ") {
+        let of_parent = match commas(leaves) {
             none if none.is_empty() => "false".to_owned(),
             leaves => format!("(d.table_schema, d.table_name) IN ({leaves})"),
         };
@@ -120,13 +110,8 @@ impl ForeignKey {
     #[must_use]
     pub fn child_refers_to_sent(&self) -> String {
         self.all(|at, pair| {
-            let Pair {
-                child,
-                parent_type,
-                equal,
-                ..
-            } = pair;
-            format!("u.c{at}::{parent_type} {equal} c.{}", escape_identifier(child))
+            let child = escape_identifier(&pair.child);
+            format!("u.c{at}::{} {} c.{child}", pair.parent_type, pair.equal)
         })
     }
 
@@ -134,12 +119,8 @@ impl ForeignKey {
     #[must_use]
     pub(crate) fn child_refers_to_parent(&self) -> String {
         self.all(|_, pair| {
-            format!(
-                "p.{} {} c.{}",
-                escape_identifier(&pair.parent),
-                pair.equal,
-                escape_identifier(&pair.child)
-            )
+            let (parent, child) = (escape_identifier(&pair.parent), escape_identifier(&pair.child));
+            format!("p.{parent} {} c.{child}", pair.equal)
         })
     }
 
@@ -172,8 +153,7 @@ impl ForeignKey {
 pub fn part_of_image(alias: &str, columns: &[&str]) -> String {
     let names = columns.iter().map(|name| escape_literal(name));
     let values = columns.iter().map(|name| text_of(alias, name));
-    let array = |elements: Vec<String>| format!("ARRAY[{}]::text[]", elements.join(", "));
-    format!("jsonb_object({}, {})", array(names.collect()), array(values.collect()))
+    format!("jsonb_object({}, {})", text_array(names), text_array(values))
 }
 
 /// The SQL expression for a value as its type's output function prints it, which is how the stream has it. NULL stays

@@ -1,9 +1,9 @@
 //! Notes in `synapse.orphans` that displaced rows are still referred to. `synapse.displaced` keeps these rows, so no
 //! image is needed, and they can be noted after they were removed from their table.
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 
-use super::{CHUNK, Reference, arrays, typed};
+use super::{CHUNK, Reference, arrays, refs, with_names};
 use crate::error::{Error, Result};
 use crate::foreign_key::ForeignKey;
 use crate::transaction::Transaction;
@@ -17,8 +17,7 @@ impl Transaction<'_> {
     pub async fn note_displaced(&mut self, key: &ForeignKey, references: &[Reference], gone_by: &str) -> Result<()> {
         let doing = Error::doing("note that a displaced row is referred to");
         let after = key.columns.len();
-        let refs: Vec<String> = (0..after).map(|at| format!("u.c{at}")).collect();
-        let refs = format!("jsonb_build_array({})", refs.join(", "));
+        let refs = refs(key);
         let [schema, table, child_schema, child_table, name, by] =
             std::array::from_fn(|at| format!("${}::text", after + at + 1));
         let sent = key.sent(1);
@@ -35,18 +34,10 @@ impl Transaction<'_> {
              SELECT {schema}, {table}, {child_schema}, {child_table}, {name}, {refs}, {by}::jsonb, true FROM {sent} \
              WHERE NOT EXISTS (SELECT FROM synapse.orphans o WHERE {noted})"
         );
-        let names = [
-            &key.parent.schema,
-            &key.parent.name,
-            &key.child.schema,
-            &key.child.name,
-            &key.name,
-        ];
         let client = self.enter().await?;
         for chunk in references.chunks(CHUNK) {
             let arrays = arrays(key, chunk);
-            let mut parameters = typed(&arrays);
-            parameters.extend(names.map(|name| (name as &(dyn ToSql + Sync), Type::TEXT)));
+            let mut parameters = with_names(&arrays, key);
             parameters.push((&gone_by, Type::TEXT));
             for sql in [&again, &note] {
                 client.execute_typed(sql, &parameters).await.map_err(doing)?;

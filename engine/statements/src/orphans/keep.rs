@@ -1,9 +1,10 @@
 //! Copies rows that are about to be deleted into `synapse.orphans`.
 
-use postgres_types::{ToSql, Type};
+use postgres_types::Type;
 use tokio_postgres::Client;
 
-use super::{CHUNK, Reference, arrays, typed};
+use super::{CHUNK, Reference, arrays, refs, with_names};
+use crate::array::typed;
 use crate::error::{Error, Result};
 use crate::foreign_key::ForeignKey;
 use crate::transaction::Transaction;
@@ -52,24 +53,14 @@ impl Transaction<'_> {
 
 async fn keep_rows(client: &Client, key: &ForeignKey, references: &[Reference], gone_by: &str) -> Result<()> {
     let doing = Error::doing("keep a row that is referred to");
-    let lock = format!(
-        "SELECT FROM {} JOIN {} AS p ON {} FOR UPDATE OF p",
-        key.sent(1),
-        key.parent.rows(),
-        key.parent_is_sent()
-    );
+    let lock = format!("SELECT FROM {} FOR UPDATE OF p", key.sent_with_parents());
     let arrays = arrays(key, references);
     let after = key.columns.len();
-    let refs: Vec<String> = (0..after).map(|at| format!("u.c{at}")).collect();
-    let refs = format!("jsonb_build_array({})", refs.join(", "));
+    let refs = refs(key);
     let [schema, table, child_schema, child_table, name, by] =
         std::array::from_fn(|at| format!("${}::text", after + at + 1));
-    let (sent, parent, is, image) = (
-        key.sent(1),
-        key.parent.rows(),
-        key.parent_is_sent(),
-        key.parent.image("p"),
-    );
+    let (sent, parent, is) = (key.sent(1), key.parent.rows(), key.parent_is_sent());
+    let image = key.parent.image("p");
     // Locks the entries that exist already, because they are not inserted again below. No other session can mend and
     // delete them until this transaction ends.
     let hold = format!(
@@ -91,18 +82,11 @@ async fn keep_rows(client: &Client, key: &ForeignKey, references: &[Reference], 
          WHERE NOT EXISTS (SELECT FROM synapse.orphans o WHERE o.child_schema = {child_schema} \
          AND o.child_table = {child_table} AND o.foreign_key = {name} AND o.refs = {refs})"
     );
-    let names = [
-        &key.parent.schema,
-        &key.parent.name,
-        &key.child.schema,
-        &key.child.name,
-        &key.name,
-    ];
-    let mut parameters = typed(&arrays);
-    parameters.extend(names.map(|name| (name as &(dyn ToSql + Sync), Type::TEXT)));
+    let mut parameters = with_names(&arrays, key);
     // Entries are locked before rows, which is also the order of the session that mends orphans.
     client.query_typed(&hold, &parameters).await.map_err(doing)?;
-    client.query_typed(&lock, &typed(&arrays)).await.map_err(doing)?;
+    let rows = typed(&arrays, Type::TEXT_ARRAY);
+    client.query_typed(&lock, &rows).await.map_err(doing)?;
     parameters.push((&gone_by, Type::TEXT));
     for sql in [again, keep] {
         client.execute_typed(&sql, &parameters).await.map_err(doing)?;
@@ -132,6 +116,6 @@ async fn keep_above(client: &Client, key: &ForeignKey) -> Result<u64> {
         kept = key.parent.of_image("k.image"),
     );
     let names = [&key.parent.schema, &key.parent.name, &key.child.schema, &key.child.name];
-    let parameters = names.map(|name| (name as &(dyn ToSql + Sync), Type::TEXT));
+    let parameters = names.map(|name| (name as _, Type::TEXT));
     client.execute_typed(&sql, &parameters).await.map_err(doing)
 }

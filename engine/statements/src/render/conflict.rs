@@ -1,12 +1,13 @@
 //! The statement that writes conflicts into `synapse.conflict_log`.
 
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 use synapse_engine_replication::Kind;
 
 use crate::conflicts::IMAGE_BYTES_MAX;
-use crate::name::relation;
+use crate::foreign_key::text_of;
+use crate::name::{relation, text_array};
 
 /// Columns that are sent beside the key: table, kind, policy, verdict, remote image, and two stamps.
 pub(super) const COLUMNS: usize = 5 + 2 * STAMP_COLUMNS;
@@ -22,24 +23,12 @@ const MET_A_DELETE: [Kind; 3] = [Kind::InsertDeleted, Kind::UpdateDeleted, Kind:
 /// in the stream: a cast to text gives something else for a boolean and for a padded string.
 pub(super) fn log(table: &Table, key: &[ColumnId], rows: &str, key_equals: &str) -> String {
     let sent = |at: usize| format!("u.c{}", key.len() + at);
-    let writable: Vec<&str> = table
-        .columns
-        .iter()
-        .filter(|column| column.writable)
-        .map(|column| column.name.as_str())
-        .collect();
-    let shown = |name: &&str| {
-        let column = format!("t.{}", escape_identifier(name));
-        format!("CASE WHEN {column} IS DISTINCT FROM NULL THEN format('%s', {column}) END")
-    };
-    let image = array(writable.iter().map(shown));
-    let image_names = array(writable.iter().map(|name| escape_literal(name)));
-    let key_names = array(key.iter().map(|id| escape_literal(&table.at(*id).name)));
-    let key_values = array((0..key.len()).map(|at| format!("u.c{at}")));
-    let columns: Vec<String> = (0..5).map(sent).collect();
-    let [table_name, kind, policy, verdict, remote] = &columns[..] else {
-        unreachable!("five columns were named")
-    };
+    let writable = || table.columns.iter().filter(|column| column.writable);
+    let image = text_array(writable().map(|column| text_of("t", &column.name)));
+    let image_names = text_array(writable().map(|column| escape_literal(&column.name)));
+    let key_names = text_array(key.iter().map(|id| escape_literal(&table.at(*id).name)));
+    let key_values = text_array((0..key.len()).map(|at| format!("u.c{at}")));
+    let [table_name, kind, policy, verdict, remote] = std::array::from_fn(sent);
     let met_a_delete = MET_A_DELETE.map(|kind| escape_literal(kind.name())).join(", ");
     // OFFSET keeps the image from being computed once for each use.
     format!(
@@ -63,9 +52,4 @@ fn stamp(sent: &impl Fn(usize) -> String, first: usize) -> String {
         "jsonb_build_object('node', {node}, 'lsn', {lsn}, 'time', \
          (timestamptz '2000-01-01 00:00:00+00' + {time}::bigint * interval '1 microsecond')::text, 'transaction', {txn})"
     )
-}
-
-fn array(elements: impl Iterator<Item = String>) -> String {
-    let elements: Vec<String> = elements.collect();
-    format!("ARRAY[{}]::text[]", elements.join(", "))
 }

@@ -4,6 +4,9 @@ use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
+use super::writable;
+use crate::name::{commas, text_array};
+
 /// Reads displaced rows of a table. `$1` and `$2` name the table. `$3` tells whether all rows are wanted; if not, `$4`
 /// lists them. With `locked` the statement also locks the rows.
 pub(crate) struct DisplacedSql {
@@ -13,22 +16,16 @@ pub(crate) struct DisplacedSql {
 }
 
 pub(crate) fn displaced(table: &Table, locked: bool) -> DisplacedSql {
-    let writable = table.columns.iter().enumerate().filter(|(_, column)| column.writable);
-    let columns: Vec<ColumnId> = writable
-        .filter_map(|(at, _)| u16::try_from(at).ok().map(ColumnId))
-        .collect();
+    let columns = writable(table);
     let name = |id: &ColumnId| escape_literal(&table.at(*id).name);
-    let there: Vec<String> = columns
-        .iter()
-        .map(|id| format!("pg_catalog.jsonb_exists(image, {})", name(id)))
-        .collect();
+    let there = |id| format!("pg_catalog.jsonb_exists(image, {})", name(id));
     let key = table.key.iter().map(|id| format!(", key ->> {}", name(id)));
     let image = columns.iter().map(|id| format!(", image ->> {}", name(id)));
     let texts: String = key.chain(image).collect();
     let read = format!(
         "SELECT row_id, origin, hlc, ARRAY[{}]::bool[]{texts} FROM synapse.displaced \
          WHERE table_schema = $1 AND table_name = $2 AND ($3 OR row_id = ANY ($4)) ORDER BY row_id{}",
-        there.join(", "),
+        commas(columns.iter().map(there)),
         if locked { " FOR UPDATE" } else { "" }
     );
     DisplacedSql { read, columns }
@@ -38,16 +35,10 @@ pub(crate) fn displaced(table: &Table, locked: bool) -> DisplacedSql {
 /// blockers follow, then one array for each column of the key and of the image.
 pub(crate) fn put_displaced(table: &Table, columns: &[ColumnId]) -> String {
     let count = table.key.len() + columns.len();
-    let parameters: Vec<String> = (3..7 + count).map(|at| format!("${at}")).collect();
-    let names: Vec<String> = (0..count).map(|at| format!("c{at}")).collect();
     let object = |ids: &[ColumnId], first: usize| {
-        let names: Vec<String> = ids.iter().map(|id| escape_literal(&table.at(*id).name)).collect();
-        let values: Vec<String> = (first..first + ids.len()).map(|at| format!("u.c{at}")).collect();
-        format!(
-            "jsonb_object(ARRAY[{}]::text[], ARRAY[{}]::text[])",
-            names.join(", "),
-            values.join(", ")
-        )
+        let names = text_array(ids.iter().map(|id| escape_literal(&table.at(*id).name)));
+        let values = text_array((first..first + ids.len()).map(|at| format!("u.c{at}")));
+        format!("jsonb_object({names}, {values})")
     };
     format!(
         "INSERT INTO synapse.displaced (table_schema, table_name, row_id, origin, hlc, rivals, key, image) \
@@ -57,7 +48,7 @@ pub(crate) fn put_displaced(table: &Table, columns: &[ColumnId]) -> String {
          origin = excluded.origin, hlc = excluded.hlc, rivals = excluded.rivals",
         object(&table.key, 0),
         object(columns, table.key.len()),
-        parameters.join(", "),
-        names.join(", ")
+        commas((3..7 + count).map(|at| format!("${at}"))),
+        commas((0..count).map(|at| format!("c{at}")))
     )
 }

@@ -9,9 +9,9 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
-use super::rows;
+use super::{columns_where, rows, writable};
 use crate::constraints::{Constraint, Constraints, Element, Source};
-use crate::name::{compared_type, list, relation};
+use crate::name::{commas, compared_type, list, relation};
 
 /// For how many elements nulls get conditions of their own. There are sixteen conditions at most.
 const PARTED_MAX: usize = 4;
@@ -26,14 +26,14 @@ pub(crate) fn sent(table: &Table, constraint: &Constraint) -> Vec<ColumnId> {
             sent.dedup();
             sent
         }
-        None => columns(table, |id| table.at(id).writable),
+        None => writable(table),
     }
 }
 
 /// The columns of a row of the table that follow the image's number in the answer: those that can be written, and the
 /// key.
 pub(crate) fn answered(table: &Table) -> Vec<ColumnId> {
-    columns(table, |id| table.at(id).writable || table.key.contains(&id))
+    columns_where(table, |id| table.at(id).writable || table.key.contains(&id))
 }
 
 /// Finds rows of the table that exclude images. Answers with the images' numbers, from 1, and the rows.
@@ -143,10 +143,7 @@ impl<K: Fn(usize) -> String, E: Fn(usize) -> String> Compared<K, E> {
     }
 
     fn holds(&self, at: usize, element: &Element) -> String {
-        let Element {
-            operator, collation, ..
-        } = element;
-        let collate = collate(collation.as_ref());
+        let (operator, collate) = (&element.operator, collate(element.collation.as_ref()));
         format!("{} {operator} {}.e{at}{collate}", (self.element)(at), self.outer)
     }
 
@@ -182,14 +179,13 @@ fn values(
     let key = key.map(|(at, id)| format!("{} AS k{at}", escape_identifier(&table.at(*id).name)));
     let elements = constraint.elements.iter().enumerate();
     let elements = elements.map(|(at, element)| format!("{} AS e{at}", element.sql));
-    let wanted: Vec<String> = key.chain(elements).collect();
     let held = constraint
         .predicate
         .as_ref()
         .map_or_else(String::new, |sql| format!(" WHERE {sql}"));
     format!(
         "SELECT {} FROM {} AS {}{held}",
-        wanted.join(", "),
+        commas(key.chain(elements)),
         row(table, constraints, constraint, cell),
         escape_identifier(&table.name)
     )
@@ -206,15 +202,10 @@ fn row(
     let sent = sent(table, constraint);
     let columns = sent.iter().enumerate().map(|(at, id)| {
         let column = table.at(*id);
-        format!(
-            "{}::{} AS {}",
-            cell(*id, at),
-            compared_type(column),
-            escape_identifier(&column.name)
-        )
+        let (cast, name) = (compared_type(column), escape_identifier(&column.name));
+        format!("{}::{cast} AS {name}", cell(*id, at))
     });
-    let columns: Vec<String> = columns.collect();
-    let columns = format!("(SELECT {})", columns.join(", "));
+    let columns = format!("(SELECT {})", commas(columns));
     if constraint.columns().is_some() && table.key.iter().all(|id| sent.contains(id)) {
         return columns;
     }
@@ -223,10 +214,9 @@ fn row(
         Source::Stored(expression) => format!("({expression})"),
         Source::Virtual => "NULL".to_owned(),
     });
-    let attributes: Vec<String> = attributes.collect();
     format!(
         "pg_catalog.unnest(ARRAY[(SELECT ROW({})::{} FROM {columns} AS {})])",
-        attributes.join(", "),
+        commas(attributes),
         relation(table),
         escape_identifier(&table.name)
     )
@@ -250,11 +240,6 @@ fn shown(table: &Table, column: ColumnId) -> String {
 
 fn collate(collation: Option<&String>) -> String {
     collation.map_or_else(String::new, |name| format!(" COLLATE {name}"))
-}
-
-fn columns(table: &Table, wanted: impl Fn(ColumnId) -> bool) -> Vec<ColumnId> {
-    let all = (0..table.columns.len()).filter_map(|at| u16::try_from(at).ok());
-    all.map(ColumnId).filter(|id| wanted(*id)).collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
-use crate::name::{assignment, compared_type, relation};
+use crate::name::{assignment, commas, compared_type, relation};
 
 /// Deletes one row that equals the parameters, which are those of `old`.
 pub(crate) fn keyless_delete(table: &Table, old: &[ColumnId]) -> String {
@@ -17,17 +17,10 @@ pub(crate) fn keyless_delete(table: &Table, old: &[ColumnId]) -> String {
 
 /// Updates one row that equals the first parameters, those of `old`, to the others, those of `new`.
 pub(crate) fn keyless_update(table: &Table, old: &[ColumnId], new: &[ColumnId]) -> String {
-    let set: Vec<String> = new
-        .iter()
-        .enumerate()
-        .map(|(at, id)| assignment(table.at(*id), &format!("${}::text", old.len() + at + 1)))
-        .collect();
-    format!(
-        "UPDATE ONLY {} AS t SET {} WHERE t.ctid = ({})",
-        relation(table),
-        set.join(", "),
-        one_equal(table, old)
-    )
+    let set = new.iter().zip(old.len() + 1..);
+    let set = commas(set.map(|(id, number)| assignment(table.at(*id), &format!("${number}::text"))));
+    let (name, row) = (relation(table), one_equal(table, old));
+    format!("UPDATE ONLY {name} AS t SET {set} WHERE t.ctid = ({row})")
 }
 
 /// Both sides go through the same cast to text, because not every type has an equality (json, xml, point).

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use synapse_engine_change::Value;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
-use synapse_engine_statements::{Constraints, connect};
-use tokio_postgres::NoTls;
 
 use super::{ask, whole};
 use crate::conflicts::SCHEMA;
-use crate::fixture::{begin, options, row_id, session, table, with_table};
+use crate::fixture::{begin, row_id, session, table, with_table};
 
 #[tokio::test]
 async fn tables_and_columns_may_be_called_as_what_statements_use() {
@@ -74,7 +72,6 @@ async fn a_row_is_told_by_the_key_of_its_replica_identity_whatever_the_primary_k
         .unwrap();
     let names: Vec<(&str, bool)> = constraints.iter().map(|c| (&*c.name, c.deferrable)).collect();
     assert_eq!(names, [("t_a_b_key", false), ("t_pkey", true)]);
-    assert!(constraints.any_deferrable() && !constraints.is_empty());
     // The row of key (2, 2) has moved on from 2 to 1.
     let images: &[&[&str]] = &[&["1", "2", "2"], &["2", "3", "3"]];
     assert_eq!(
@@ -86,8 +83,6 @@ async fn a_row_is_told_by_the_key_of_its_replica_identity_whatever_the_primary_k
 #[tokio::test]
 async fn a_table_with_nothing_but_its_key_is_asked_nothing() {
     let (server, client, t) = with_table("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
-    let connected = connect(&server.config("postgres"), NoTls, &options()).await.unwrap();
-    assert!(Constraints::read(&connected, &t).await.unwrap().is_empty());
     let mut session = session(&server, "postgres").await;
     // There is no table synapse.displaced here that could be asked.
     assert_eq!(ask_only(&mut session, &client, &t).await, 0);
