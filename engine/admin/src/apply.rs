@@ -16,7 +16,7 @@ use synapse_engine_setup::{Level, RestartNeeded};
 use crate::server::connect;
 use crate::{Provision, draft};
 
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WANT_SCHEMA: &str =
     "INSERT INTO synapse.join_steps (stage) SELECT 'wanted' WHERE NOT EXISTS (TABLE synapse.join_steps)";
 const STARTED: &str = "SELECT extract(epoch FROM pg_postmaster_start_time())::text";
@@ -58,7 +58,7 @@ impl Provision {
         if self.plan.restart {
             narrate("restart PostgreSQL now");
             while wait && !is_restarted(&admin, &started).await {
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         check(&config, self.plan.restart && !wait).await?;

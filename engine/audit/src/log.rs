@@ -22,9 +22,9 @@ const QUEUE_MAX: usize = 1024;
 /// Refusals of one kind in a minute. Further ones are counted.
 const REFUSALS_MAX: u32 = 20;
 /// How soon the count of what was left out is written, and a disk that has failed is tried again.
-const COUNT_EVERY: Duration = Duration::from_secs(10);
+const COUNT_INTERVAL: Duration = Duration::from_secs(10);
 /// A disk that takes longer counts as failed.
-const PATIENCE: Duration = Duration::from_secs(20);
+const DISK_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Job = (Option<Act>, Option<oneshot::Sender<Result<(), Error>>>);
 
@@ -102,7 +102,7 @@ impl Audit {
         let (done, result) = oneshot::channel();
         let stalls = || Error::new(self.directory(), "its disk does not answer");
         self.jobs.try_send((act, Some(done))).map_err(|_| stalls())?;
-        match tokio::time::timeout(PATIENCE, result).await {
+        match tokio::time::timeout(DISK_TIMEOUT, result).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(stalls()),
         }
@@ -163,7 +163,7 @@ impl Inner {
     fn run(&self, queue: &Receiver<Job>, limits: Limits) {
         let mut chain = None;
         loop {
-            let first = match queue.recv_timeout(COUNT_EVERY) {
+            let first = match queue.recv_timeout(COUNT_INTERVAL) {
                 Ok(job) => job,
                 Err(RecvTimeoutError::Timeout) => (None, None),
                 Err(RecvTimeoutError::Disconnected) => return,

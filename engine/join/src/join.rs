@@ -20,6 +20,7 @@ use synapse_engine_context::tables;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_membership::Membership;
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::ErrorClass;
 
 use crate::copy::{self, Schema};
@@ -31,9 +32,10 @@ pub use finish_join::finish_join;
 pub use replace::{allow_writes, clear, refuse_writes, replace};
 
 /// The pause between two rounds of questions to peers.
-const ROUND: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The first and the longest pause before a failed attempt is repeated.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+const RETRY_DELAY: Duration = Duration::from_millis(400);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Returns when this node's own stream may be captured and peers' transactions may be applied. Every failure is
 /// retried.
@@ -42,14 +44,11 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_
 /// [`Error::Stopping`] if the daemon is stopped first.
 pub fn join<'a>(shared: &'a Arc<Shared>, membership: &'a Membership) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
-        let mut pause = PAUSE.0;
+        let mut rounds = Schedule::every(POLL_INTERVAL).until(&shared.shutdown);
+        let mut retries = Schedule::doubling(RETRY_DELAY, RETRY_DELAY_MAX).until(&shared.shutdown);
         let mut said = String::new();
-        loop {
-            let attempt = tokio::select! {
-                () = shared.shutdown.cancelled() => return Err(Error::Stopping),
-                attempt = step(shared, membership) => attempt,
-            };
-            let rest = match attempt {
+        while let Some(attempt) = shared.shutdown.run_until_cancelled(step(shared, membership)).await {
+            let schedule = match attempt {
                 Ok(Step::Joined) => {
                     shared.joining.follow();
                     shared.joining.change(|progress| *progress = Progress::default());
@@ -59,8 +58,8 @@ pub fn join<'a>(shared: &'a Arc<Shared>, membership: &'a Membership) -> BoxFutur
                     shared
                         .joining
                         .change(|progress| (progress.failures, progress.failure) = (0, None));
-                    pause = PAUSE.0;
-                    Duration::ZERO
+                    retries.reset();
+                    continue;
                 }
                 Ok(Step::Waits(why)) => {
                     if why != said {
@@ -69,19 +68,18 @@ pub fn join<'a>(shared: &'a Arc<Shared>, membership: &'a Membership) -> BoxFutur
                     }
                     shared.server.enter(Phase::Starting);
                     shared.joining.change(|progress| progress.waits = Some(why));
-                    ROUND
+                    &mut rounds
                 }
                 Err(error) => {
                     failed(shared, &error);
-                    pause = (pause * 2).min(PAUSE.1);
-                    pause
+                    &mut retries
                 }
             };
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Err(Error::Stopping),
-                () = tokio::time::sleep(rest) => {}
+            if !schedule.wait().await {
+                break;
             }
         }
+        Err(Error::Stopping)
     })
 }
 

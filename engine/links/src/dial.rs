@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_transport::Endpoint;
+use synapse_wal_retry::Schedule;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -15,7 +16,7 @@ use crate::post::Post;
 use crate::receive;
 
 /// How long a member may lack a link before it is dialled at its agreed address. A configured address may lead to it.
-const PATIENCE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Dials until the daemon stops.
 pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint) -> BoxFuture<'static, ()> {
@@ -29,11 +30,8 @@ pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint) -> BoxFutur
             dial(address.clone(), CancellationToken::new());
         }
         let mut dialled: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
-        loop {
-            tokio::select! {
-                () = shared.shutdown.cancelled() => break,
-                () = tokio::time::sleep(PATIENCE) => {}
-            }
+        let mut schedule = Schedule::every(POLL_INTERVAL).until(&shared.shutdown);
+        while schedule.wait().await {
             if !shared.members_are_agreed() {
                 continue;
             }

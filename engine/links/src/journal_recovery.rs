@@ -20,44 +20,40 @@ use synapse_wal_types::Lsn;
 use crate::peer_rpc::ask;
 
 /// The pause before a failed repair is retried. A link may have come up meanwhile, or a peer may have caught up.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
 /// Repairs damaged blocks until the daemon stops.
 pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
-        let mut damaged = shared.logs.damaged.subscribe();
-        loop {
-            let places: Vec<Place> = damaged.borrow_and_update().keys().cloned().collect();
-            for place in &places {
-                let attempt = tokio::select! {
-                    () = shared.shutdown.cancelled() => return Ok(()),
-                    attempt = mend(&shared, place) => attempt,
-                };
-                shared.logs.damaged.send_modify(|places| match attempt {
-                Ok(()) => {
-                    places.remove(place);
-                }
+        shared.shutdown.run_until_cancelled(mend_all(&shared)).await;
+        Ok(())
+    })
+}
+
+async fn mend_all(shared: &Arc<Shared>) {
+    let mut damaged = shared.logs.damaged.subscribe();
+    loop {
+        let places: Vec<Place> = damaged.borrow_and_update().keys().cloned().collect();
+        for place in &places {
+            let attempt = mend(shared, place).await;
+            shared.logs.damaged.send_modify(|places| match attempt {
+                Ok(()) => drop(places.remove(place)),
                 Err(why) => {
                     if places.get(place) != Some(&why) {
-                        tracing::warn!(origin = %place.origin, path = %place.path.display(), offset = place.offset, %why, "cannot repair the journal yet; retrying");
+                        let (origin, path, offset) = (place.origin, place.path.display(), place.offset);
+                        tracing::warn!(%origin, %path, offset, %why, "cannot repair the journal yet; retrying");
                     }
                     places.insert(place.clone(), why);
                 }
             });
-            }
-            let rest = async {
-                if shared.logs.damaged.borrow().is_empty() {
-                    // This fails only without a sender, and `shared` holds the sender.
-                    let _ = damaged.wait_for(|places| !places.is_empty()).await;
-                } else {
-                    tokio::time::sleep(AGAIN).await;
-                }
-            };
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                () = rest => {}
-            }
         }
-    })
+        if shared.logs.damaged.borrow().is_empty() {
+            // This fails only without a sender, and `shared` holds the sender.
+            let _ = damaged.wait_for(|places| !places.is_empty()).await;
+        } else {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
 }
 
 /// Repairs a segment up to and including `place`. The error is a text for operators.

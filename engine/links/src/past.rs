@@ -12,10 +12,11 @@ use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_journal::Log;
+use synapse_wal_retry::{Failures, any_error, retry};
 use synapse_wal_types::Lsn;
 
 /// The pause before the server is asked again.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Checks that this node has the last of its transactions that `peer` holds. If the journal has lost its end in a crash,
 /// this waits until capture has read it from the server again.
@@ -27,7 +28,7 @@ pub(crate) async fn check(shared: &Arc<Shared>, log: &Log, peer: NodeId, last: L
         return Ok(());
     }
     let mut grown = shared.logs.growth.of(shared.me);
-    if log.end() < last && server_end(shared).await < last {
+    if log.end() < last && server_end(shared).await? < last {
         return Err(went_back(shared, peer, last));
     }
     while log.end() < last {
@@ -48,16 +49,9 @@ pub(crate) async fn check(shared: &Arc<Shared>, log: &Log, peer: NodeId, last: L
 }
 
 /// The end of the server's WAL. Waits for the server if it does not answer.
-async fn server_end(shared: &Arc<Shared>) -> Lsn {
-    loop {
-        match sql::wal_end(shared).await {
-            Ok(end) => return end,
-            Err(error) => {
-                tracing::debug!(%error, "cannot ask the server for the end of its WAL yet");
-                tokio::time::sleep(AGAIN).await;
-            }
-        }
-    }
+async fn server_end(shared: &Shared) -> Result<Lsn, Error> {
+    let failures = Failures::to("ask the server for the end of its WAL").if_lasting();
+    retry(failures, RETRY_DELAY, any_error, || sql::wal_end(shared)).await
 }
 
 fn went_back(shared: &Shared, peer: NodeId, last: Lsn) -> Error {

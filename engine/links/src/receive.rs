@@ -21,12 +21,12 @@ use crate::post::{Linked, Post, Way};
 /// A peer that has been silent for so long counts as gone. Its transactions are then requested from other peers.
 const SILENT: Duration = Duration::from_secs(3);
 /// How often to look whether the link by another address has ended.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Parts of an incomplete transaction are made durable, and their credit is returned, in pieces of this size. The whole
 /// transaction may be larger than all the credit of a link.
 const PARTS_BYTES: u64 = 1 << 20;
 /// How often blocks are offered to a disk that is full.
-const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Dials `address` again and again until the daemon stops.
 pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint, address: String) -> BoxFuture<'static, ()> {
@@ -119,7 +119,7 @@ async fn once(
 async fn other_link_ends(shared: &Shared, origin: Origin) -> Result<(), Error> {
     let is_linked = || shared.peers().get(&origin.node).is_some_and(|peer| peer.link.is_some());
     while is_linked() {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -180,7 +180,7 @@ async fn take(
     shared.wake_applier();
     let mut durable = shared.logs.durable.subscribe();
     let mut members = shared.members.subscribe();
-    let mut look_for_room = tokio::time::interval(LOOK_FOR_ROOM);
+    let mut look_for_room = tokio::time::interval(ROOM_POLL_INTERVAL);
     look_for_room.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         if members.borrow_and_update().was_removed(origin) {

@@ -9,6 +9,7 @@ use synapse_backup_archive::{Archive, Compression, Progress, Receiving, Slot, re
 use synapse_backup_store::{KeyFile, Options, Store};
 use synapse_engine_context::config::ArchiveSection;
 use synapse_engine_context::error::Error;
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::Lsn;
 
 use crate::backups::BackupStatus;
@@ -16,7 +17,7 @@ use crate::daemon::Daemon;
 use crate::status::ToArchive;
 
 /// The pause after an error that only an operator can remove.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// How far the archive is, for `status` and metrics.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -46,14 +47,14 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     let Some(section) = &shared.config.archive else {
         return Ok(());
     };
+    let mut schedule = Schedule::every(RETRY_DELAY).until(&shared.shutdown);
     while !shared.shutdown.is_cancelled() {
         if let Err(error) = archive(&daemon, section).await {
             tracing::error!(%error, "cannot archive WAL until an operator fixes the cause; the replication slot retains it meanwhile");
             daemon.archived.send_modify(|now| now.error = Some(error));
         }
-        tokio::select! {
-            () = shared.shutdown.cancelled() => {}
-            () = tokio::time::sleep(PAUSE) => {}
+        if !schedule.wait().await {
+            break;
         }
     }
     Ok(())

@@ -13,11 +13,12 @@ use serde_json::json;
 use synapse_engine_audit::{Act, Audit};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_membership::Membership;
+use synapse_wal_retry::{Failures, repeat};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::daemon::Daemon;
-pub(crate) use questions::{PATIENCE, Question};
+pub(crate) use questions::{ANSWER_TIMEOUT, Question};
 
 /// How long a stop waits for the last entries.
 const STOP_MAX: Duration = Duration::from_secs(1);
@@ -55,8 +56,16 @@ pub(crate) async fn run(daemon: Arc<Daemon>) {
     let work = async {
         tokio::join!(
             events::watch(&daemon),
-            every(schema::TAKE_EVERY, || schema::take(&daemon.auditor)),
-            every(heads::SHARE_EVERY, || heads::share(&daemon.auditor)),
+            async {
+                sleep(schema::TAKE_INTERVAL).await;
+                let failures = Failures::to("record schema changes in the audit log").if_lasting();
+                repeat(failures, schema::TAKE_INTERVAL, || schema::take(&daemon.auditor)).await;
+            },
+            async {
+                sleep(heads::SHARE_INTERVAL).await;
+                let failures = Failures::to("share the head of the audit log").if_lasting();
+                repeat(failures, heads::SHARE_INTERVAL, || heads::share(&daemon.auditor)).await;
+            },
             copy::run(&daemon),
         )
     };
@@ -66,16 +75,6 @@ pub(crate) async fn run(daemon: Arc<Daemon>) {
         Ok(Ok(()))
     ) {
         tracing::warn!("the audit log may lack its last entries");
-    }
-}
-
-/// These fail while the server, a majority or the disk is away, and `status` has its own words for each.
-async fn every<F: Future<Output = Result<(), String>>>(pause: Duration, duty: impl Fn() -> F) {
-    loop {
-        sleep(pause).await;
-        if let Err(why) = duty().await {
-            tracing::debug!(why, "a duty for the audit log is tried again");
-        }
     }
 }
 

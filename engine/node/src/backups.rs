@@ -23,13 +23,13 @@ use crate::daemon::Daemon;
 pub(crate) use ledger::{BackupStatus, Backups, Job};
 
 /// How often a directory and a bucket are listed: others take backups too, and files get lost. A bucket charges for it.
-const LIST_EVERY: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10 * 60));
+const LIST_INTERVAL: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10 * 60));
 /// A large archive is listed less often: the pause is at least so many times as long as the listing.
 const LIST_REST: u32 = 100;
 /// How often the schedule is checked.
 const TICK: Duration = Duration::from_secs(1);
 /// How long a backup waits for WAL while the receiver makes no progress.
-const WAL_PATIENCE: Duration = Duration::from_secs(60);
+const WAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A backup in the archive.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -70,7 +70,7 @@ pub(crate) async fn on_own_thread<T: Send + 'static>(work: impl AsyncFnOnce() ->
 
 async fn serve(daemon: &Daemon, section: &ArchiveSection) {
     let backups = &daemon.backups;
-    let every = section.store.directory().map_or(LIST_EVERY.1, |_| LIST_EVERY.0);
+    let every = section.store.directory().map_or(LIST_INTERVAL.1, |_| LIST_INTERVAL.0);
     let (mut list_at, mut gaps_before) = (Instant::now(), 0);
     loop {
         // The receiver makes the archive.
@@ -161,7 +161,7 @@ pub(crate) async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -
     let mut received = daemon.archived.subscribe();
     loop {
         let before = received.borrow().durable;
-        if tokio::time::timeout(WAL_PATIENCE, received.wait_for(&enough))
+        if tokio::time::timeout(WAL_TIMEOUT, received.wait_for(&enough))
             .await
             .is_ok()
         {

@@ -16,7 +16,7 @@ use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 
 /// How long a new node looks for a member that answers.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where the certificate is that the cluster has issued.
 fn issued(config: &Config) -> Issued {
@@ -117,7 +117,7 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
         },
         places: config.replication.max_nodes,
     };
-    let fetched = fetch_certificate(token, newcomer, &issued(config), PATIENCE).await;
+    let fetched = fetch_certificate(token, newcomer, &issued(config), MEMBER_TIMEOUT).await;
     fetched.map_err(|error| Error::Refused(error.to_string()))
 }
 
@@ -126,7 +126,7 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
 /// # Errors
 /// [`Error::Refused`] if no member takes the token.
 pub async fn outline(token: &JoinToken) -> Result<Option<(Outline, Option<NodeId>)>, Error> {
-    let fetched = fetch_outline(token, PATIENCE).await;
+    let fetched = fetch_outline(token, MEMBER_TIMEOUT).await;
     fetched.map_err(|error| Error::Refused(error.to_string()))
 }
 

@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde_json::json;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::sql;
 use synapse_engine_membership::View;
+use synapse_wal_retry::Failures;
 
 use crate::daemon::Daemon;
 
 /// How soon a change is seen in SQL.
-const EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Rows that are as they should be are not touched.
 const WRITE: &str = "
@@ -29,26 +29,20 @@ const WRITE: &str = "
            (excluded.incarnation, excluded.address, excluded.place, excluded.state, excluded.drained, excluded.leads)";
 
 /// Writes until the daemon stops.
-pub(crate) fn run(daemon: Arc<Daemon>) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(async move {
-        let shutdown = daemon.shared.shutdown.clone();
-        // Stopping is how this ends.
-        let _ = shutdown.run_until_cancelled(keep(&daemon)).await;
-        Ok(())
-    })
+pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
+    daemon.shared.shutdown.run_until_cancelled(keep(&daemon)).await;
+    Ok(())
 }
 
 async fn keep(daemon: &Daemon) {
     let mut written = None;
+    let mut failures = Failures::to("write the members into synapse.members").if_lasting();
     loop {
         let view = daemon.membership.view();
-        if written.as_ref() != Some(&view) {
-            match write(daemon, &view).await {
-                Ok(()) => written = Some(view),
-                Err(error) => tracing::debug!(%error, "cannot write the members into synapse.members yet"),
-            }
+        if written.as_ref() != Some(&view) && failures.note(write(daemon, &view).await).is_some() {
+            written = Some(view);
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -75,7 +69,7 @@ async fn write(daemon: &Daemon, view: &View) -> Result<(), Error> {
         .await?
         .try_get(0)?
     {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     client.execute(WRITE, &[&members]).await?;
     Ok(())

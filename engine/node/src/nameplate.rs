@@ -9,11 +9,12 @@ use synapse_engine_context::config::ArchiveSection;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::outline::Outline;
 use synapse_engine_context::sql;
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
 use crate::daemon::Daemon;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Older terms are forgotten.
 const TERMS_MAX: usize = 10_000;
@@ -79,6 +80,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     };
     let keep = async {
         let (mut was_writer, mut terms, mut is_due) = (false, Vec::new(), true);
+        let mut failures = Failures::to("note this node beside its archive");
         loop {
             let is_writer = daemon.writer.is_writer();
             terms.extend((is_writer && !was_writer).then(now));
@@ -86,15 +88,12 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
             // A store that is not this server's takes no WAL either.
             let archives = daemon.archived.borrow().bytes > 0;
             if archives && (is_due || !terms.is_empty()) {
-                match write(&daemon, section, &terms).await {
-                    Ok(()) => (terms, is_due) = (Vec::new(), false),
-                    Err(why) => {
-                        tracing::warn!(why, "cannot note this node beside its archive; retrying");
-                        sleep(RETRY_DELAY).await;
-                    }
+                match failures.note(write(&daemon, section, &terms).await) {
+                    Some(()) => (terms, is_due) = (Vec::new(), false),
+                    None => sleep(RETRY_DELAY).await,
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     daemon.shared.shutdown.run_until_cancelled(keep).await.unwrap_or(Ok(()))

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use synapse_engine_apply::unsent::keep_unsent;
 use synapse_engine_context::damage::RESYNC;
 use synapse_engine_context::error::Error;
@@ -14,24 +13,20 @@ use synapse_engine_context::messages::Request;
 use synapse_engine_join::{refuse_writes, replace};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_membership::Removal;
+use synapse_wal_retry::{Failures, any_error, retry};
 use synapse_wal_types::Lsn;
 
 use crate::daemon::Daemon;
 
 /// The pause before a step that has failed is repeated.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Why transactions are in `synapse.skipped` that no other node has.
 const REASON: &str = "this node was away for too long, and no other node had this transaction";
 
 /// Waits until this node learns that it was removed, and acts on it.
-pub(crate) fn run(daemon: Arc<Daemon>) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(async move {
-        tokio::select! {
-            () = daemon.shared.shutdown.cancelled() => {}
-            () = leave(&daemon) => {}
-        }
-        Ok(())
-    })
+pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
+    daemon.shared.shutdown.run_until_cancelled(leave(&daemon)).await;
+    Ok(())
 }
 
 async fn leave(daemon: &Arc<Daemon>) {
@@ -43,10 +38,10 @@ async fn leave(daemon: &Arc<Daemon>) {
     let Some(removal) = removed.wait_for(is_known).await.ok().and_then(|removal| *removal) else {
         return;
     };
-    while let Err(error) = refuse_writes(shared).await {
-        tracing::warn!(%error, "cannot refuse the application's writes yet; retrying");
-        tokio::time::sleep(AGAIN).await;
-    }
+    let failures = Failures::to("refuse the application's writes");
+    let refused = retry(failures, RETRY_DELAY, any_error, || refuse_writes(shared)).await;
+    refused.expect("a schedule without an end retries until it succeeds");
+    let mut failures = Failures::to("save this node's unreplicated transactions");
     let mut why = "this node was removed from the cluster, and refuses writes".to_owned();
     while let (true, Some(cut)) = (removal.given_up, removal.cut) {
         match keep(daemon, cut).await {
@@ -66,9 +61,9 @@ async fn leave(daemon: &Arc<Daemon>) {
                 why = format!("this node was evicted, because it was unreachable for too long: {reason}");
                 break;
             }
-            Err(error) => tracing::warn!(%error, "cannot save this node's unreplicated transactions yet; retrying"),
+            Err(error) => failures.add(&error),
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     let why = format!("{why}; hint: save unreplicated rows with pg_dump, and resync this node: {RESYNC}");
     tracing::error!("{why}");
@@ -79,8 +74,6 @@ async fn leave(daemon: &Arc<Daemon>) {
 async fn keep(daemon: &Arc<Daemon>, cut: Lsn) -> Result<u64, Error> {
     let shared = &daemon.shared;
     // The answer comes when capture has read everything that is committed.
-    if let Err(error) = ask_one(shared, shared.me.node, Request::Position).await {
-        return Err(Error::TryAgain(error.to_string()));
-    }
+    ask_one(shared, shared.me.node, Request::Position).await?;
     keep_unsent(shared, cut, REASON).await
 }

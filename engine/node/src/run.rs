@@ -29,6 +29,7 @@ use synapse_engine_policies as policies;
 use synapse_engine_policies::sequences;
 use synapse_engine_setup::Catalog;
 use synapse_engine_transport::{Acceptor, Endpoint, Hello};
+use synapse_wal_retry::{Failures, Schedule, retry};
 use synapse_wal_types::ErrorClass;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -49,10 +50,11 @@ use crate::removed;
 use crate::status::MAKE_ROOM;
 
 /// The first and the longest pause before a failed attempt is repeated.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long to wait for a journal that is locked. The tasks of a run that has just ended may need that long to release
 /// it.
-const JOURNAL_PATIENCE: Duration = Duration::from_secs(5);
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stop waits for clients to leave. Docker kills after ten seconds.
 const LEAVE_MAX: Duration = Duration::from_secs(8);
 
@@ -78,7 +80,7 @@ async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload:
             // Most parts wait for room where they are. One that cannot has ended the run, and all is opened again.
             Err(error) if error.is_disk_full() => {
                 tracing::error!(%error, "the disk of the data directory is full; starting again; hint: {MAKE_ROOM}");
-                match shutdown.run_until_cancelled(tokio::time::sleep(PAUSE.1)).await {
+                match shutdown.run_until_cancelled(tokio::time::sleep(RETRY_DELAY_MAX)).await {
                     Some(()) => continue,
                     None => return Ok(()),
                 }
@@ -185,21 +187,16 @@ async fn leave(daemon: Arc<Daemon>, stop: CancellationToken) {
 
 /// Opens the journal. Tasks of the previous run that are still ending may hold its lock for a moment.
 async fn open_journal(dir: &Path, options: Options) -> Result<Journal, Error> {
-    let since = tokio::time::Instant::now();
-    loop {
-        match Journal::open(dir, options) {
-            Err(JournalError::Locked { .. }) if since.elapsed() < JOURNAL_PATIENCE => {
-                tokio::time::sleep(PAUSE.0).await;
-            }
-            Err(error @ JournalError::Damaged { .. }) => {
-                return Err(Error::Refused(format!(
-                    "the journal is damaged, and no peer's blocks can repair it: {error}; give this node a new data \
-                     directory, start it, and resync it: {}",
-                    damage::RESYNC
-                )));
-            }
-            opened => return Ok(opened?),
-        }
+    let failures = Failures::to("open the journal").if_lasting();
+    let schedule = Schedule::every(RETRY_DELAY).within(JOURNAL_TIMEOUT);
+    let is_locked = |error: &JournalError| matches!(error, JournalError::Locked { .. });
+    match retry(failures, schedule, is_locked, || async { Journal::open(dir, options) }).await {
+        Err(error @ JournalError::Damaged { .. }) => Err(Error::Refused(format!(
+            "the journal is damaged, and no peer's blocks can repair it: {error}; give this node a new data \
+             directory, start it, and resync it: {}",
+            damage::RESYNC
+        ))),
+        opened => Ok(opened?),
     }
 }
 
@@ -258,7 +255,7 @@ async fn live(
         .run_until_cancelled(membership.until_past_is_checked())
         .await;
     report_failure(tasks, failed, tokio::spawn(drained::run(Arc::clone(daemon))));
-    let mut pause = PAUSE.0;
+    let mut schedule = backoff(shared);
     while !shared.shutdown.is_cancelled() {
         let since = tokio::time::Instant::now();
         match generation::run(daemon).await {
@@ -270,23 +267,27 @@ async fn live(
             },
             Err(error) => trouble(shared, &error),
         }
-        if since.elapsed() > PAUSE.1 {
-            pause = PAUSE.0;
+        if since.elapsed() > RETRY_DELAY_MAX {
+            schedule.reset();
         }
-        rest(shared, &mut pause).await;
+        if !schedule.wait().await {
+            break;
+        }
     }
     Ok(())
 }
 
 /// Opens the metadata log as soon as the disk has room for it. Returns `None` if the daemon is stopped first.
 async fn open_metadata(daemon: &Daemon) -> Result<Option<()>, Error> {
-    let (shared, mut pause) = (&daemon.shared, PAUSE.0);
+    let (shared, mut schedule) = (&daemon.shared, backoff(&daemon.shared));
     while !shared.shutdown.is_cancelled() {
         match daemon.membership.open().await {
             Err(error) if error.is_disk_full() => trouble(shared, &error),
             opened => return opened.map(Some),
         }
-        rest(shared, &mut pause).await;
+        if !schedule.wait().await {
+            break;
+        }
     }
     Ok(None)
 }
@@ -326,28 +327,22 @@ fn trouble(shared: &Shared, error: &Error) {
     }
 }
 
-async fn rest(shared: &Shared, pause: &mut Duration) {
-    tokio::select! {
-        () = shared.shutdown.cancelled() => {}
-        () = tokio::time::sleep(*pause) => {}
-    }
-    *pause = (*pause * 2).min(PAUSE.1);
+fn backoff(shared: &Shared) -> Schedule {
+    Schedule::doubling(RETRY_DELAY, RETRY_DELAY_MAX).until(&shared.shutdown)
 }
 
 /// Prepares the database, and retries until it succeeds. Returns the server's major version, or `None` if the daemon is
 /// stopped first.
 async fn prepared(shared: &Arc<Shared>) -> Option<u16> {
-    let mut pause = PAUSE.0;
+    let mut schedule = backoff(shared);
     loop {
-        let attempt = tokio::select! {
-            () = shared.shutdown.cancelled() => return None,
-            attempt = prepare(shared) => attempt,
-        };
-        match attempt {
+        match shared.shutdown.run_until_cancelled(prepare(shared)).await? {
             Ok(major) => return Some(major),
             Err(error) => trouble(shared, &error),
         }
-        rest(shared, &mut pause).await;
+        if !schedule.wait().await {
+            return None;
+        }
     }
 }
 

@@ -11,13 +11,14 @@ use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_links::peer_rpc::ask_over;
 use synapse_engine_transport::{OutgoingLink, Receiver};
+use synapse_wal_retry::{Failures, Schedule, retry};
 
 use crate::daemon::Daemon;
 use crate::run::link_endpoint;
 
 /// How long the source may take to answer, and to finish its start.
-const PATIENCE: Duration = Duration::from_secs(4);
-const AGAIN: Duration = Duration::from_millis(250);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Why a node cannot be the source.
 #[derive(Debug, thiserror::Error)]
@@ -31,15 +32,10 @@ pub(crate) enum Unproven {
 }
 
 pub(crate) async fn prove(daemon: &Daemon, from: NodeId) -> Result<(), Unproven> {
-    let began = tokio::time::Instant::now();
-    loop {
-        match attempt(daemon, from).await {
-            Err(Unproven::Ask(_) | Unproven::NotJoined(_)) if began.elapsed() < PATIENCE => {
-                tokio::time::sleep(AGAIN).await;
-            }
-            proof => return proof,
-        }
-    }
+    let failures = Failures::to("prove the source of a resync").if_lasting();
+    let schedule = Schedule::every(RETRY_DELAY).within(ANSWER_TIMEOUT);
+    let may_pass = |why: &Unproven| matches!(why, Unproven::Ask(_) | Unproven::NotJoined(_));
+    retry(failures, schedule, may_pass, || attempt(daemon, from)).await
 }
 
 async fn attempt(daemon: &Daemon, from: NodeId) -> Result<(), Unproven> {
@@ -58,7 +54,7 @@ async fn attempt(daemon: &Daemon, from: NodeId) -> Result<(), Unproven> {
             () = ended => Err(unreachable(from, "it has ended the link")),
         }
     };
-    let answer = tokio::time::timeout(PATIENCE, proof).await;
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, proof).await;
     answer.unwrap_or_else(|_| Err(unreachable(from, "it does not answer")))
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::http::monitoring::serve_endpoint;
-use crate::identity::PATIENCE;
+use crate::identity::MEMBER_TIMEOUT;
 use crate::reload::reload_files;
 use crate::run::bind;
 
@@ -90,7 +90,7 @@ async fn keys(config: &Standalone, token: Option<JoinToken>) -> Result<Arc<Keys>
             },
             places: config.replication.max_nodes,
         };
-        fetch_certificate(&token, newcomer, &issued, PATIENCE)
+        fetch_certificate(&token, newcomer, &issued, MEMBER_TIMEOUT)
             .await
             .map_err(|error| Error::Refused(error.to_string()))?;
     }

@@ -15,7 +15,7 @@ use super::history::History;
 use crate::join::exclusions;
 
 /// How often to look again for missing tables.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The most table names in a message. If more tables are missing, the message gives their number.
 const NAMED_MAX: usize = 5;
 
@@ -46,7 +46,7 @@ pub(super) async fn wait_for_all(
             progress.tables_total = wanted.len();
             progress.waits = Some(why);
         });
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

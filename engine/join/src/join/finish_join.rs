@@ -11,16 +11,18 @@ use synapse_engine_context::sql;
 use synapse_engine_context::state::Join;
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::VersionVector;
+use synapse_wal_retry::Failures;
 use tokio_util::sync::CancellationToken;
 
 /// The longest pause before the progress is checked again, or a failed attempt is repeated.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Ends joining once everything that the copies hold has also been applied from the journals. Returns then, or when
 /// `stop` is cancelled.
 pub fn finish_join(shared: Arc<Shared>, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut applier_wakeup = shared.applier_wakeup.subscribe();
+        let mut failures = Failures::to("finish joining");
         loop {
             applier_wakeup.borrow_and_update();
             let Some(copied) = shared.joining.copied() else { return };
@@ -31,7 +33,7 @@ pub fn finish_join(shared: Arc<Shared>, stop: CancellationToken) -> BoxFuture<'s
             if arrived && shared.server.phase() == Phase::Copying {
                 match joined(&shared).await {
                     Ok(()) => return,
-                    Err(error) => tracing::warn!(%error, "cannot finish joining yet; retrying"),
+                    Err(error) => failures.add(&error),
                 }
             } else {
                 shared
@@ -41,7 +43,7 @@ pub fn finish_join(shared: Arc<Shared>, stop: CancellationToken) -> BoxFuture<'s
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = applier_wakeup.changed() => {}
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     })

@@ -12,16 +12,16 @@ use synapse_engine_context::state::{Copies, Join};
 use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::{Incarnation, NodeId};
 use synapse_engine_setup::Act;
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::{ErrorClass, Lsn};
-use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
 use super::empty::{exclusions, name};
 
 /// How long to try to refuse the application's writes to every table, and the pause between two attempts.
-const FENCE_MAX: Duration = Duration::from_secs(8);
-const FENCE_AGAIN: Duration = Duration::from_millis(20);
+const FENCE_TIMEOUT: Duration = Duration::from_secs(8);
+const FENCE_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Records that this node is to be copied anew from `from`, as a new incarnation. The daemon does it when it has
 /// restarted.
@@ -47,13 +47,12 @@ pub fn refuse_writes(shared: &Shared) -> BoxFuture<'_, Result<(), Error>> {
     Box::pin(async move {
         let _fencing = shared.fencing.lock().await;
         let mut client = sql::connect(shared, "join").await?;
-        let deadline = Instant::now() + FENCE_MAX;
+        let mut schedule = Schedule::every(FENCE_RETRY_DELAY).within(FENCE_TIMEOUT);
         // An application may hold a table's lock at each attempt. Tables that are fenced stay so.
         while let Err(error) = synapse_engine_setup::raise_fence(&mut client, &exclusions(shared)).await {
-            if error.class() != ErrorClass::Transient || Instant::now() >= deadline {
+            if error.class() != ErrorClass::Transient || !schedule.wait().await {
                 return Err(error.into());
             }
-            tokio::time::sleep(FENCE_AGAIN).await;
         }
         Ok(())
     })

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use synapse_engine_audit::{Audit, Head, Lines};
 use synapse_engine_context::config::ArchiveSection;
+use synapse_wal_retry::{Failures, repeat};
 use tokio::time::sleep;
 
 use super::reading;
 use crate::daemon::Daemon;
 
-const COPY_EVERY: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const COPY_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// It has the last entry that was copied. Without it all are copied again.
 const COPIED: &str = "archived.json";
 
@@ -20,14 +21,10 @@ pub(super) async fn run(daemon: &Daemon) {
     };
     // A store that is not this server's takes no WAL either.
     while daemon.archived.borrow().bytes == 0 {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
-    loop {
-        if let Err(why) = copy(&daemon.auditor.log, section).await {
-            tracing::warn!(why, "cannot copy the audit log into the archive; retrying");
-        }
-        sleep(COPY_EVERY).await;
-    }
+    let failures = Failures::to("copy the audit log into the archive");
+    repeat(failures, COPY_INTERVAL, || copy(&daemon.auditor.log, section)).await;
 }
 
 async fn copy(log: &Audit, section: &ArchiveSection) -> Result<(), String> {

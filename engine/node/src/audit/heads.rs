@@ -8,7 +8,7 @@ use synapse_engine_identity::Origin;
 
 use super::{Auditor, reading};
 
-pub(super) const SHARE_EVERY: Duration = Duration::from_secs(5);
+pub(super) const SHARE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The setting `audit-head/NODE`.
 #[derive(Serialize, Deserialize)]

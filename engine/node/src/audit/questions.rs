@@ -15,9 +15,9 @@ use tokio::time::timeout;
 use super::{Auditor, heads, reading, schema};
 
 /// A node reads 256 MB in that time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The log is read also while the server does not answer.
-const SERVER_PATIENCE: Duration = Duration::from_secs(5);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// It travels as JSON, like its answer.
 #[derive(Clone, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl Auditor {
         let answer = if node == self.shared.me {
             self.read(question).await?
         } else {
-            let answer = self.membership.request(node, &question, PATIENCE).await;
+            let answer = self.membership.request(node, &question, ANSWER_TIMEOUT).await;
             answer.map_err(|error| error.to_string())?
         };
         answer
@@ -64,7 +64,7 @@ impl Auditor {
     }
 
     async fn read(&self, question: Question) -> Result<Response<Question>, String> {
-        if !matches!(timeout(SERVER_PATIENCE, schema::take(self)).await, Ok(Ok(()))) {
+        if !matches!(timeout(SERVER_TIMEOUT, schema::take(self)).await, Ok(Ok(()))) {
             tracing::warn!("the latest schema changes may not be in the audit log yet");
         }
         if let Err(error) = self.log.flush().await {

@@ -11,7 +11,7 @@ use synapse_engine_context::sql;
 use super::Auditor;
 
 /// Each look costs the server a connection. `audit list` does not wait for the next.
-pub(super) const TAKE_EVERY: Duration = Duration::from_secs(15);
+pub(super) const TAKE_INTERVAL: Duration = Duration::from_secs(15);
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.unaudited') IS NOT NULL";
 /// Without the key the rows could not be deleted. An earlier version has no `client` and no `process`.
 const OLDEST: &str = "SELECT id::text, role::text, coalesce(host(address), 'local'), what, \

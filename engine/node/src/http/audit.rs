@@ -13,7 +13,7 @@ use synapse_engine_identity::NodeId;
 
 use super::Api;
 use super::failure::Failure;
-use crate::audit::{PATIENCE, Question};
+use crate::audit::{ANSWER_TIMEOUT, Question};
 
 const LIMIT: usize = 100;
 /// So many of the largest entries fit into one message between nodes.
@@ -77,7 +77,7 @@ pub(crate) async fn list(
     let as_json = serde_json::to_vec(&filter).expect("plain data");
     let (nodes, endpoints) = tokio::join!(
         api.daemon.auditor.ask_all(Question::List(filter)),
-        api.daemon.writer.endpoint_logs.list(as_json, PATIENCE)
+        api.daemon.writer.endpoint_logs.list(as_json, ANSWER_TIMEOUT)
     );
     let (nodes, mut unread) = split::<Vec<Entry>>(nodes);
     let mut entries = Vec::from_iter(nodes.into_values().flatten());

@@ -18,6 +18,7 @@ use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::NodeId;
 use synapse_engine_join::{allow_writes, count_rows, refuse_writes, replace};
 use synapse_engine_links::peer_rpc::ask_one;
+use synapse_wal_retry::poll;
 
 use super::Api;
 use super::failure::Failure;
@@ -28,7 +29,7 @@ use crate::source::{Unproven, prove};
 const COUNT_MAX: Duration = Duration::from_secs(10);
 /// How long the other node may take to apply what this one has committed. `synapsectl` waits for 30 s.
 const SEND_MAX: Duration = Duration::from_secs(20);
-const AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -139,7 +140,7 @@ async fn taken_by(shared: &Arc<Shared>, from: NodeId) -> Result<(), AskError> {
     let Answer::Position { origin, lsn } = ask_one(shared, me, Request::Position).await? else {
         return Err(AskError::unexpected_answer(me));
     };
-    loop {
+    let is_applied = || async {
         let request = Request::Applied {
             wanted: [(origin, lsn)].into_iter().collect(),
             patience_ms: 500,
@@ -147,12 +148,12 @@ async fn taken_by(shared: &Arc<Shared>, from: NodeId) -> Result<(), AskError> {
         let Answer::Applied { applied, .. } = ask_one(shared, from, request).await? else {
             return Err(AskError::unexpected_answer(from));
         };
-        if applied.get(origin) >= lsn {
-            return Ok(());
-        }
-        // A node where something is blocked answers at once.
-        tokio::time::sleep(AGAIN).await;
-    }
+        Ok(applied.get(origin) >= lsn)
+    };
+    // A node where something is blocked answers at once.
+    poll("the source to catch up", POLL_INTERVAL, is_applied)
+        .await
+        .map(drop)
 }
 
 /// What would be lost, in words.

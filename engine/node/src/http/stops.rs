@@ -16,7 +16,7 @@ use super::Api;
 use super::failure::Failure;
 
 /// How long to wait for a skip. The skip goes on even if the asker is gone.
-const SKIP_PATIENCE: Duration = Duration::from_secs(10);
+const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Stopped {
@@ -89,7 +89,7 @@ pub(crate) async fn skip(
     let txn = chosen(&skip, stopped(&api.daemon.shared, skip.from))?;
     api.daemon.shared.peers().entry(skip.from).or_default().skip = Some(txn);
     api.daemon.shared.wake_applier();
-    let gone = tokio::time::timeout(SKIP_PATIENCE, passed(&api.daemon.shared, txn)).await;
+    let gone = tokio::time::timeout(SKIP_TIMEOUT, passed(&api.daemon.shared, txn)).await;
     gone.map_err(|_| {
         Failure::timed_out(format!("{txn} is not skipped yet")).hint("`synapsectl apply list` shows when it is")
     })?;

@@ -7,17 +7,18 @@ use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_setup::{SlotState, slot_state};
+use synapse_wal_retry::Failures;
 use synapse_wal_types::Lsn;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
 /// The least time between two readings.
-const PAUSE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A reading that is older than this is not shown as long as a new one may come.
 const OLD: Duration = Duration::from_secs(3);
 /// How long to wait for a new reading. The status has to work also when the server is slow.
-const PATIENCE: Duration = Duration::from_millis(500);
+const READING_TIMEOUT: Duration = Duration::from_millis(500);
 /// A server that takes longer for a reading hangs.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
@@ -66,7 +67,7 @@ impl SlotWatch {
         let mut seen = self.seen.subscribe();
         self.asked.notify_one();
         // If no new reading comes in time, the last one is shown.
-        let _ = tokio::time::timeout(PATIENCE, seen.wait_for(Seen::is_fresh)).await;
+        let _ = tokio::time::timeout(READING_TIMEOUT, seen.wait_for(Seen::is_fresh)).await;
     }
 
     /// The slot as it was read last; `None` while the server cannot be asked.
@@ -96,29 +97,21 @@ impl SlotWatch {
     /// Reads the slot when asked, until the daemon stops.
     pub(crate) async fn run(&self, shared: &Arc<Shared>) {
         let mut client = None;
-        loop {
-            self.seen.send_modify(|seen| seen.asking_since = Some(Instant::now()));
-            let Some(looked) = shared.shutdown.run_until_cancelled(look(shared, &mut client)).await else {
-                return;
-            };
-            let reading = looked.unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot read the state of the replication slot");
-                Reading::default()
-            });
-            self.seen.send_replace(Seen {
-                at: Some(Instant::now()),
-                asking_since: None,
-                reading,
-            });
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return,
-                () = tokio::time::sleep(PAUSE) => {}
+        let mut failures = Failures::to("read the state of the replication slot").if_lasting();
+        let reading = async {
+            loop {
+                self.seen.send_modify(|seen| seen.asking_since = Some(Instant::now()));
+                let reading = failures.note(look(shared, &mut client).await).unwrap_or_default();
+                self.seen.send_replace(Seen {
+                    at: Some(Instant::now()),
+                    asking_since: None,
+                    reading,
+                });
+                tokio::time::sleep(POLL_INTERVAL).await;
+                self.asked.notified().await;
             }
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return,
-                () = self.asked.notified() => {}
-            }
-        }
+        };
+        shared.shutdown.run_until_cancelled(reading).await;
     }
 }
 
