@@ -1,6 +1,6 @@
 //! Why a part of the daemon cannot go on, and whether a retry can help.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use synapse_engine_identity::NodeId;
 use synapse_wal_types::ErrorClass;
@@ -66,6 +66,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// For `map_err`. `action` completes "cannot".
+    pub fn file(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+        move |source| Error::File {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
     /// Whether the disk of the data directory had no room. The operation may succeed once it has.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {

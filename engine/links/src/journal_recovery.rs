@@ -22,6 +22,17 @@ use crate::peer_rpc::ask;
 /// The pause before a failed repair is retried. A link may have come up meanwhile, or a peer may have caught up.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// Why damage is not repaired yet.
+#[derive(Debug, thiserror::Error)]
+enum Unrepaired {
+    #[error(transparent)]
+    Journal(#[from] synapse_engine_journal::Error),
+    #[error("the changes after {0} must be fetched from a peer, and no peer can be reached")]
+    NoPeer(Lsn),
+    #[error("the changes after {after} must be fetched from a peer: {}", reasons.join("; "))]
+    NoBlocks { after: Lsn, reasons: Vec<String> },
+}
+
 /// Repairs damaged blocks until the daemon stops.
 pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
@@ -38,7 +49,8 @@ async fn mend_all(shared: &Arc<Shared>) {
             let attempt = mend(shared, place).await;
             shared.logs.damaged.send_modify(|places| match attempt {
                 Ok(()) => drop(places.remove(place)),
-                Err(why) => {
+                Err(error) => {
+                    let why = error.to_string();
                     if places.get(place) != Some(&why) {
                         let (origin, path, offset) = (place.origin, place.path.display(), place.offset);
                         tracing::warn!(%origin, %path, offset, %why, "cannot repair the journal yet; retrying");
@@ -56,21 +68,17 @@ async fn mend_all(shared: &Arc<Shared>) {
     }
 }
 
-/// Repairs a segment up to and including `place`. The error is a text for operators.
-async fn mend(shared: &Arc<Shared>, place: &Place) -> Result<(), String> {
+/// Repairs a segment up to and including `place`.
+async fn mend(shared: &Arc<Shared>, place: &Place) -> Result<(), Unrepaired> {
     if !shared.logs.journal.origins().contains(&place.origin) {
         return Ok(());
     }
-    let log = shared
-        .logs
-        .journal
-        .log(place.origin)
-        .map_err(|error| error.to_string())?;
+    let log = shared.logs.journal.log(place.origin)?;
     loop {
         let (log, path) = (Arc::clone(&log), place.path.clone());
         let found = tokio::task::spawn_blocking(move || log.damage(&path)).await;
         let found = found.expect("looking at a segment does not panic");
-        match found.map_err(|error| error.to_string())? {
+        match found? {
             Some(damage) if damage.offset() <= place.offset => fill(shared, place, Arc::new(damage)).await?,
             Some(_) | None => return Ok(()),
         }
@@ -78,7 +86,7 @@ async fn mend(shared: &Arc<Shared>, place: &Place) -> Result<(), String> {
 }
 
 /// Repairs the damage with blocks from a peer. It asks the peers one after the other until one has blocks that fit.
-async fn fill(shared: &Arc<Shared>, place: &Place, damage: Arc<Damage>) -> Result<(), String> {
+async fn fill(shared: &Arc<Shared>, place: &Place, damage: Arc<Damage>) -> Result<(), Unrepaired> {
     if damage.needs_no_peer() {
         let nothing = Held {
             begin: Lsn::ZERO,
@@ -90,26 +98,18 @@ async fn fill(shared: &Arc<Shared>, place: &Place, damage: Arc<Damage>) -> Resul
     peers.sort_by_key(|node| *node != place.origin.node);
     let mut reasons = Vec::new();
     for node in peers {
-        let fetched = fetch(shared, node, place.origin, &damage).await;
-        let put = match fetched {
-            Ok((held, blocks)) => put(shared, place, &damage, blocks, held, Some(node))
-                .await
-                .map_err(|why| format!("{node}: {why}")),
-            Err(error) => Err(error.to_string()),
-        };
-        match put {
-            Ok(()) => return Ok(()),
-            Err(why) => reasons.push(why),
+        match fetch(shared, node, place.origin, &damage).await {
+            Ok((held, blocks)) => match put(shared, place, &damage, blocks, held, Some(node)).await {
+                Ok(()) => return Ok(()),
+                Err(error) => reasons.push(format!("{node}: {error}")),
+            },
+            Err(error) => reasons.push(error.to_string()),
         }
     }
     let after = damage.after();
-    Err(if reasons.is_empty() {
-        format!("the changes after {after} must be fetched from a peer, and no peer can be reached")
-    } else {
-        format!(
-            "the changes after {after} must be fetched from a peer: {}",
-            reasons.join("; ")
-        )
+    Err(match reasons.is_empty() {
+        true => Unrepaired::NoPeer(after),
+        false => Unrepaired::NoBlocks { after, reasons },
     })
 }
 
@@ -143,11 +143,10 @@ async fn put(
     blocks: Vec<EncodedBlock>,
     held: Held,
     from: Option<NodeId>,
-) -> Result<(), String> {
+) -> Result<(), Unrepaired> {
     let repairing = Arc::clone(damage);
     let repaired = tokio::task::spawn_blocking(move || repairing.repair(&blocks, held)).await;
-    let repaired = repaired.expect("repairing a segment does not panic");
-    let count = repaired.map_err(|error| error.to_string())?;
+    let count = repaired.expect("repairing a segment does not panic")?;
     shared.counters.repaired_blocks.add(count);
     let (path, offset) = (place.path.display(), damage.offset());
     let from = from.map_or_else(

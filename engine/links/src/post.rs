@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_transport::{Applicant, Hello, Holder, PROTOCOLS, Receiver, Sender};
+use synapse_engine_transport::{Applicant, Error as LinkError, Hello, Holder, PROTOCOLS, Receiver, Sender};
 use tokio::sync::{Semaphore, oneshot};
 
 /// The protocol version from which on acknowledgements carry messages.
@@ -50,16 +50,15 @@ pub enum Way {
 }
 
 impl Way {
-    async fn send(&self, note: &Note<'_>) -> Result<(), String> {
+    async fn send(&self, note: &Note<'_>) -> Result<(), LinkError> {
         let payload = Bytes::from(postcard::to_stdvec(note).expect("bytes and numbers always encode"));
-        let sent = match self {
+        match self {
             Way::Dialled(link) => link.send_ack(payload).await,
             Way::Accepted(link) => link.send_ack(payload).await,
-        };
-        sent.map_err(|error| error.to_string())
+        }
     }
 
-    async fn send_all(&self, kind: Kind, number: u64, message: &[u8]) -> Result<(), String> {
+    async fn send_all(&self, kind: Kind, number: u64, message: &[u8]) -> Result<(), LinkError> {
         let mut rest = message;
         loop {
             let (part, later) = rest.split_at(rest.len().min(PART));
@@ -210,7 +209,8 @@ impl Post {
         let (sender, answer) = oneshot::channel();
         self.waiting().insert(number, Asker { link, answer: sender });
         let _waiting = Waiting { post: self, number };
-        way.send_all(Kind::Question, number, message).await?;
+        let sent = way.send_all(Kind::Question, number, message).await;
+        sent.map_err(|error| error.to_string())?;
         answer.await.map_err(|_| format!("the link to {to} has ended"))
     }
 }
@@ -225,6 +225,18 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.post.waiting().remove(&self.number);
     }
+}
+
+/// What is wrong with a peer's message.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum BadMessage {
+    #[error(transparent)]
+    Encoding(#[from] postcard::Error),
+    #[error("too many messages have begun")]
+    TooMany,
+    #[error("a message is too long")]
+    TooLong,
 }
 
 /// A link that is in use.
@@ -243,16 +255,16 @@ impl Linked {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn take(&mut self, payload: &[u8]) -> Result<(), String> {
-        let note: Note<'_> = postcard::from_bytes(payload).map_err(|error| error.to_string())?;
+    pub fn take(&mut self, payload: &[u8]) -> Result<(), BadMessage> {
+        let note: Note<'_> = postcard::from_bytes(payload)?;
         let key = (note.kind, note.number);
         if self.parts.len() >= ANSWERING_MAX && !self.parts.contains_key(&key) {
-            return Err("too many messages have begun".to_owned());
+            return Err(BadMessage::TooMany);
         }
         let message = self.parts.entry(key).or_default();
         if message.len() + note.part.len() > MESSAGE_MAX {
             self.parts.remove(&key);
-            return Err("a message is too long".to_owned());
+            return Err(BadMessage::TooLong);
         }
         message.extend_from_slice(note.part);
         if !note.last {

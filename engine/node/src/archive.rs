@@ -1,5 +1,7 @@
 //! Archives the server's WAL, if the configuration names an archive. Nothing else waits for this.
 
+mod error;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +11,15 @@ use synapse_backup_archive::{Archive, Compression, Progress, Receiving, Slot, re
 use synapse_backup_store::{KeyFile, Options, Store};
 use synapse_engine_context::config::ArchiveSection;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
+use synapse_wal_client::Dsn;
 use synapse_wal_retry::Schedule;
 use synapse_wal_types::Lsn;
 
 use crate::backups::BackupStatus;
 use crate::daemon::Daemon;
 use crate::status::ToArchive;
+pub use error::ArchiveError;
 
 /// The pause after an error that only an operator can remove.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -51,7 +56,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     while !shared.shutdown.is_cancelled() {
         if let Err(error) = archive(&daemon, section).await {
             tracing::error!(%error, "cannot archive WAL until an operator fixes the cause; the replication slot retains it meanwhile");
-            daemon.archived.send_modify(|now| now.error = Some(error));
+            daemon.archived.send_modify(|now| now.error = Some(error.to_string()));
         }
         if !schedule.wait().await {
             break;
@@ -61,47 +66,37 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
 }
 
 /// Opens the store of the archive.
-pub(crate) async fn store(section: &ArchiveSection) -> Result<Store, String> {
-    let key = section.key_file.as_ref().map(|path| KeyFile::read(path)).transpose();
+pub(crate) async fn store(section: &ArchiveSection) -> Result<Store, ArchiveError> {
     let options = Options {
-        key: key.map_err(|error| error.to_string())?,
+        key: section.key_file.as_ref().map(|path| KeyFile::read(path)).transpose()?,
         ..Options::default()
     };
-    Store::open(&section.store, options)
-        .await
-        .map_err(|error| error.to_string())
+    Ok(Store::open(&section.store, options).await?)
 }
 
 /// Why the server that `dsn` names cannot archive into this store, if it cannot. The store has the same objects afterwards.
-pub async fn store_misfit(section: &ArchiveSection, dsn: &synapse_wal_client::Dsn) -> Option<String> {
+pub async fn store_misfit(section: &ArchiveSection, dsn: &Dsn) -> Option<String> {
     let look = async {
         let store = store(section).await?;
-        store.check().await.map_err(|error| error.to_string())?;
-        let theirs = match Archive::open(store).await {
-            Ok(archive) => archive.identity().system.0,
-            Err(synapse_backup_archive::Error::NoArchive { .. }) => return Ok(()),
-            Err(error) => return Err(error.with_causes()),
-        };
-        let ours = async {
-            let sql = "SELECT system_identifier FROM pg_control_system()";
-            Ok::<i64, Error>(
-                synapse_engine_context::sql::open(dsn, "check")
-                    .await?
-                    .query_one(sql, &[])
-                    .await?
-                    .try_get(0)?,
-            )
-        };
-        match ours.await.map_err(|error| error.to_string())?.cast_unsigned() == theirs {
-            true => Ok(()),
-            false => Err("it is the archive of another server; hint: give this one a new folder".to_owned()),
+        store.check().await?;
+        match Archive::open(store).await {
+            Ok(archive) if archive.identity().system.0 == system_identifier(dsn).await? => Ok(()),
+            Ok(_) => Err(ArchiveError::OtherServer),
+            Err(synapse_backup_archive::Error::NoArchive { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     };
-    let why: String = look.await.err()?;
+    let why = look.await.err()?;
     Some(format!("[archive] store {} cannot be used: {why}", section.store))
 }
 
-async fn archive(daemon: &Daemon, section: &ArchiveSection) -> Result<(), String> {
+async fn system_identifier(dsn: &Dsn) -> Result<u64, Error> {
+    let client = sql::open(dsn, "check").await?;
+    let row = client.query_one("SELECT system_identifier FROM pg_control_system()", &[]);
+    Ok(row.await?.try_get::<_, i64>(0)?.cast_unsigned())
+}
+
+async fn archive(daemon: &Daemon, section: &ArchiveSection) -> Result<(), ArchiveError> {
     let shared = &daemon.shared;
     let store = store(section).await?;
     let receiving = Receiving {
@@ -111,8 +106,7 @@ async fn archive(daemon: &Daemon, section: &ArchiveSection) -> Result<(), String
         compression: Compression { level: 3, jobs: 1 },
     };
     let stop = shared.shutdown.child_token();
-    let received = receive(store, &receiving, &daemon.archived, stop).await;
-    received.map_err(|error| error.with_causes())
+    Ok(receive(store, &receiving, &daemon.archived, stop).await?)
 }
 
 /// The state of the archive as it is shown; `None` if nothing is archived.

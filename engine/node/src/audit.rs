@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde_json::json;
 use synapse_engine_audit::{Act, Audit};
 use synapse_engine_context::shared::Shared;
-use synapse_engine_membership::Membership;
+use synapse_engine_membership::{Malformed, Membership, Unanswered};
 use synapse_wal_retry::{Failures, repeat};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -22,6 +22,25 @@ pub(crate) use questions::{ANSWER_TIMEOUT, Question};
 
 /// How long a stop waits for the last entries.
 const STOP_MAX: Duration = Duration::from_secs(1);
+
+/// Why a log cannot be read, or kept complete.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AuditError {
+    #[error(transparent)]
+    Log(#[from] synapse_engine_audit::Error),
+    #[error(transparent)]
+    Reader(#[from] tokio::task::JoinError),
+    #[error(transparent)]
+    Daemon(#[from] crate::Error),
+    #[error(transparent)]
+    Archive(#[from] crate::ArchiveError),
+    #[error(transparent)]
+    Unanswered(#[from] Unanswered),
+    #[error("its answer cannot be read: {0}")]
+    Answer(#[from] Malformed),
+    #[error("it runs an older program")]
+    UnknownQuestion,
+}
 
 /// A node's audit log, and what keeps it complete.
 #[derive(Debug)]
@@ -82,9 +101,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) {
 async fn reading<T: Send + 'static>(
     log: &Audit,
     read: impl FnOnce(&std::path::Path) -> Result<T, synapse_engine_audit::Error> + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, AuditError> {
     let directory = log.directory().to_owned();
-    let read = tokio::task::spawn_blocking(move || read(&directory)).await;
-    read.map_err(|error| error.to_string())?
-        .map_err(|error| error.to_string())
+    Ok(tokio::task::spawn_blocking(move || read(&directory)).await??)
 }

@@ -18,7 +18,7 @@ use synapse_engine_context::state::Join;
 use synapse_wal_types::PgTimestamp;
 use tokio::time::Instant;
 
-use crate::archive;
+use crate::archive::{self, ArchiveError};
 use crate::daemon::Daemon;
 pub(crate) use ledger::{BackupStatus, Backups, Job};
 
@@ -79,7 +79,7 @@ async fn serve(daemon: &Daemon, section: &ArchiveSection) {
         if receives && (began >= list_at || gaps != gaps_before) {
             if let Err(error) = list(daemon, section).await {
                 tracing::warn!(%error, "cannot list the backups; retrying later");
-                backups.unlisted(error);
+                backups.unlisted(error.to_string());
             }
             (list_at, gaps_before) = (began + every.max(LIST_REST * began.elapsed()), gaps);
         }
@@ -91,17 +91,17 @@ async fn serve(daemon: &Daemon, section: &ArchiveSection) {
             if let Some(error) = &error {
                 tracing::error!(%error, "a base backup failed");
             }
-            backups.end(error, SystemTime::now());
+            backups.end(error.as_ref().map(ToString::to_string), SystemTime::now());
         }
     }
 }
 
-async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(), String> {
+async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(), ArchiveError> {
     let backups = &daemon.backups;
     until_received(daemon, |now| now.upstream.is_some()).await?;
     // Its tables are not whole, and such a backup could replace good ones.
     if !matches!(daemon.shared.state().join, Join::Joined { .. } | Join::New { .. }) {
-        return Err("this node is being copied; hint: take the backup when that has ended".to_owned());
+        return Err(ArchiveError::BeingCopied);
     }
     let archive = open(section).await?;
     let options = Options {
@@ -109,26 +109,21 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
         ..Options::default()
     };
     let progress = |now| backups.advance(now);
-    let report = synapse_backup_base::take(&archive, &daemon.shared.config.postgres.dsn, &options, &progress).await;
-    let report = report.map_err(with_causes)?;
-    backups.stored(report.id.to_string());
+    let report = synapse_backup_base::take(&archive, &daemon.shared.config.postgres.dsn, &options, &progress).await?;
+    let id = report.id.to_string();
+    backups.stored(id.clone());
     until_received(daemon, |now| now.durable >= report.stop).await?;
     let listed = list(daemon, section).await?;
-    let id = report.id.to_string();
     if !listed
         .iter()
         .any(|listed| listed.backup == id && listed.until.is_some())
     {
-        return Err(format!("the archive lacks WAL of backup {id}; hint: take another one"));
+        return Err(ArchiveError::LacksWal(id));
     }
     // Older backups stay then: they may have the page undamaged.
     if let Some(page) = report.damaged.first() {
-        return Err(format!(
-            "backup {id} has {} page(s) with a wrong checksum, the first is page {} of {}; hint: look at the server's disk",
-            report.damaged.len(),
-            page.page,
-            page.path
-        ));
+        let (pages, first) = (report.damaged.len(), format!("page {} of {}", page.page, page.path));
+        return Err(ArchiveError::Checksums { id, pages, first });
     }
     tracing::info!(
         backup = id,
@@ -137,12 +132,7 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
         "took a base backup"
     );
     if section.keep_window.is_some() {
-        let failed = |error| {
-            format!(
-                "backup {id} is complete, and old ones cannot be deleted: {}",
-                with_causes(error)
-            )
-        };
+        let failed = |error| ArchiveError::NotPruned(id.clone(), error);
         let unneeded = Unneeded::find(&archive, Unneeded::KEEP_BACKUPS, section.keep_window)
             .await
             .map_err(failed)?;
@@ -157,7 +147,7 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
 }
 
 /// Waits for the receiver of WAL, as long as it makes progress.
-pub(crate) async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -> bool) -> Result<(), String> {
+pub(crate) async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -> bool) -> Result<(), ArchiveError> {
     let mut received = daemon.archived.subscribe();
     loop {
         let before = received.borrow().durable;
@@ -169,16 +159,15 @@ pub(crate) async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -
         }
         let now = received.borrow();
         if now.durable == before {
-            let why = now.error.as_deref().unwrap_or("the server sends none");
-            return Err(format!("a backup needs its WAL, and none is being archived: {why}"));
+            return Err(ArchiveError::NotArchiving(now.error.clone()));
         }
     }
 }
 
 /// Lists the backups, the oldest first, and notes the newest one that restores the present.
-pub(crate) async fn list(daemon: &Daemon, section: &ArchiveSection) -> Result<Vec<Backup>, String> {
+pub(crate) async fn list(daemon: &Daemon, section: &ArchiveSection) -> Result<Vec<Backup>, ArchiveError> {
     let _listing = daemon.backups.listing.lock().await;
-    let windows = windows(&open(section).await?).await.map_err(with_causes)?;
+    let windows = windows(&open(section).await?).await?;
     let usable = windows.iter().filter(|window| window.until.is_some() && window.lives);
     // WAL is pruned behind a backup that is kept for good. The receiver counts that as a gap, and a window does not.
     let gaps: BTreeSet<_> = usable.clone().filter_map(|window| Some(window.gap?.start)).collect();
@@ -201,20 +190,10 @@ pub(crate) async fn list(daemon: &Daemon, section: &ArchiveSection) -> Result<Ve
     Ok(windows.into_iter().map(shown).collect())
 }
 
-pub(crate) async fn open(section: &ArchiveSection) -> Result<Archive, String> {
-    Archive::open(archive::store(section).await?).await.map_err(with_causes)
+pub(crate) async fn open(section: &ArchiveSection) -> Result<Archive, ArchiveError> {
+    Ok(Archive::open(archive::store(section).await?).await?)
 }
 
 fn time(at: PgTimestamp) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(u64::try_from(at.unix_micros()).unwrap_or(0))
-}
-
-pub(crate) fn with_causes(error: impl std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| {
-        match text.contains(&cause.to_string()) {
-            true => text,
-            false => format!("{text}: {cause}"),
-        }
-    })
 }

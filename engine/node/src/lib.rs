@@ -45,7 +45,7 @@ mod status;
 mod tokens;
 
 pub use admin::{admin_script, run_admin_script};
-pub use archive::store_misfit;
+pub use archive::{ArchiveError, store_misfit};
 pub use detach::{Detached, Discard, detach, restore_cells};
 pub use endpoint_check::endpoint_findings;
 pub use identity::{begin_cluster, fetch_identity, has_identity, issue_identity, outline};

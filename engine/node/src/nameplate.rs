@@ -12,6 +12,7 @@ use synapse_engine_context::sql;
 use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
+use crate::archive::{self, ArchiveError};
 use crate::daemon::Daemon;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,19 +52,19 @@ impl Nameplate {
     ///
     /// # Errors
     /// If it fails, or one is damaged.
-    pub async fn all(store: &Store) -> Result<Vec<Nameplate>, String> {
+    pub async fn all(store: &Store) -> Result<Vec<Nameplate>, ArchiveError> {
         let mut all = Vec::new();
-        for entry in store.list(Self::FOLDER).await.map_err(|error| error.to_string())? {
+        for entry in store.list(Self::FOLDER).await? {
             all.extend(Self::read(store, &entry.path).await?);
         }
         Ok(all)
     }
 
-    async fn read(store: &Store, path: &str) -> Result<Option<Nameplate>, String> {
+    async fn read(store: &Store, path: &str) -> Result<Option<Nameplate>, ArchiveError> {
         match store.get(path).await {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| format!("{path} is damaged: {error}")),
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| ArchiveError::Nameplate(path.to_owned(), error)),
             Err(StoreError::NotFound { .. }) => Ok(None),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -99,15 +100,15 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     daemon.shared.shutdown.run_until_cancelled(keep).await.unwrap_or(Ok(()))
 }
 
-async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> Result<(), String> {
+async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> Result<(), ArchiveError> {
     let (shared, own) = (&daemon.shared, section.store.to_string());
     let (url, folder) = folder_of(&own, shared.me.node.as_str()).unwrap_or((own, String::new()));
-    let store = url.parse().map_err(|error: StoreError| error.to_string())?;
-    let store = crate::archive::store(&ArchiveSection {
+    let store = url.parse()?;
+    let section = ArchiveSection {
         store,
         ..section.clone()
-    })
-    .await?;
+    };
+    let store = archive::store(&section).await?;
     let path = format!(
         "{}{}.json",
         Nameplate::FOLDER,
@@ -117,17 +118,13 @@ async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> 
     let (began, mut terms) = before.map_or((now(), Vec::new()), |it| (it.began, it.terms));
     terms.extend(new_terms);
     terms.drain(..terms.len().saturating_sub(TERMS_MAX));
-    let outline = async { Outline::of(&shared.config, &sql::connect(shared, "backup").await?).await };
     let nameplate = Nameplate {
-        outline: outline.await.map_err(|error| error.to_string())?,
+        outline: Outline::of(&shared.config, &sql::connect(shared, "backup").await?).await?,
         cell: shared.cell().to_string(),
         folder,
         began,
         terms,
     };
     let text = serde_json::to_vec(&nameplate).expect("plain data");
-    store
-        .replace(&path, text.into())
-        .await
-        .map_err(|error| error.to_string())
+    Ok(store.replace(&path, text.into()).await?)
 }

@@ -7,7 +7,7 @@ use synapse_backup_catalog::Point;
 use synapse_shard_cells::{ArchiveError, Archiver, RestorePoint};
 use synapse_wal_types::{Lsn, PgTimestamp};
 
-use crate::backups::{open, until_received, with_causes};
+use crate::backups::{open, until_received};
 use crate::daemon::Daemon;
 
 impl Archiver for Daemon {
@@ -28,7 +28,8 @@ impl Archiver for Daemon {
                 name: point.name,
                 nodes: point.nodes.iter().map(ToString::to_string).collect(),
             };
-            Ok(open(section).await?.note_point(&point).await.map_err(with_causes)?)
+            let noted = open(section).await?.note_point(&point).await;
+            Ok(noted.map_err(crate::ArchiveError::from)?)
         })
     }
 }

@@ -15,7 +15,20 @@ pub(super) struct Step {
     statement: String,
 }
 
-pub(super) fn steps(dump: &str) -> Result<Vec<Step>, String> {
+/// Why a dump gives no steps.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unreadable {
+    #[error("it has more than 200 MB")]
+    TooLarge,
+    #[error(transparent)]
+    Encoding(#[from] std::str::Utf8Error),
+    #[error(transparent)]
+    Syntax(#[from] pg_raw_parse::Error),
+    #[error("a statement lies outside of the text")]
+    Outside,
+}
+
+pub(super) fn steps(dump: &str) -> Result<Vec<Step>, Unreadable> {
     // Only psql knows these two lines. Their key is random.
     let restricts = dump.lines().find(|line| !line.is_empty() && !line.starts_with("--"));
     let dump = match restricts.and_then(|line| line.strip_prefix("\\restrict ")) {
@@ -24,14 +37,12 @@ pub(super) fn steps(dump: &str) -> Result<Vec<Step>, String> {
             .replace(&format!("\\unrestrict {key}"), ""),
         None => dump.to_owned(),
     };
-    let tree = pg_raw_parse::parse(&dump).map_err(|error| error.to_string())?;
+    let tree = pg_raw_parse::parse(&dump)?;
     let tree: &pg_raw_parse::StmtList = &tree;
     let (mut role, mut settings, mut steps) = (None, BTreeMap::from([("search_path", String::new())]), Vec::new());
     for statement in tree {
         let [start, length] = [statement.stmt_location, statement.stmt_len].map(|it| usize::try_from(it).unwrap_or(0));
-        let text = dump
-            .get(start..start + length)
-            .ok_or("a statement lies outside of the text")?;
+        let text = dump.get(start..start + length).ok_or(Unreadable::Outside)?;
         let text = without_comments(text);
         if let Some(name) = text.strip_prefix("SET SESSION AUTHORIZATION ") {
             role = Some(unquoted(name));

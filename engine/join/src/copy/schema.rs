@@ -10,7 +10,7 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{ask, ask_one};
 use tokio_postgres::Client;
 
-use super::dump;
+use super::dump::{self, Unreadable};
 
 /// A dump of 100,000 tables has about a third of this.
 const DUMP_BYTES_MAX: usize = 200 << 20;
@@ -92,7 +92,7 @@ async fn plan(shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(),
     let Some(Answer::Roles(roles)) = asked.next().await? else {
         return Err(AskError::unexpected_answer(from).into());
     };
-    let unread = |why: String| {
+    let unread = |why: Unreadable| {
         Error::Refused(format!(
             "cannot read the schema of {from}: {why}; hint: load it with pg_dump"
         ))
@@ -103,12 +103,10 @@ async fn plan(shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(),
         };
         text.extend(piece);
         if text.len() > DUMP_BYTES_MAX {
-            return Err(unread("it has more than 200 MB".to_owned()));
+            return Err(unread(Unreadable::TooLarge));
         }
     }
-    let steps = str::from_utf8(&text)
-        .map_err(|error| error.to_string())
-        .and_then(dump::steps);
+    let steps = str::from_utf8(&text).map_err(Unreadable::from).and_then(dump::steps);
     let steps = serde_json::to_string(&steps.map_err(unread)?).expect("plain data");
     let sql = "SELECT synapse.plan_schema($1, $2::text::jsonb, $3::text::jsonb)";
     for row in client.query(sql, &[&&shared.schema.key[..], &roles, &steps]).await? {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use synapse_engine_audit::{Audit, Head, Lines};
 use synapse_engine_context::config::ArchiveSection;
+use synapse_engine_context::error::Error;
 use synapse_wal_retry::{Failures, repeat};
 use tokio::time::sleep;
 
-use super::reading;
+use super::{AuditError, reading};
+use crate::archive::{self, ArchiveError};
 use crate::daemon::Daemon;
 
 const COPY_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,7 +29,7 @@ pub(super) async fn run(daemon: &Daemon) {
     repeat(failures, COPY_INTERVAL, || copy(&daemon.auditor.log, section)).await;
 }
 
-async fn copy(log: &Audit, section: &ArchiveSection) -> Result<(), String> {
+async fn copy(log: &Audit, section: &ArchiveSection) -> Result<(), AuditError> {
     let (file, until) = (log.directory().join(COPIED), log.head().number);
     let copied = tokio::fs::read(&file).await.ok();
     let copied = copied.and_then(|it| serde_json::from_slice::<Head>(&it).ok());
@@ -36,20 +38,17 @@ async fn copy(log: &Audit, section: &ArchiveSection) -> Result<(), String> {
         && let Some(Lines { text, last }) = reading(log, move |it| Lines::between(it, after, until)).await?
     {
         let time = last.time.replace([':', '-'], "");
-        let (store, path) = (
-            crate::archive::store(section).await?,
-            format!("audit/{time}-{}.jsonl", last.number),
-        );
+        let store = archive::store(section).await?;
+        let path = format!("audit/{time}-{}.jsonl", last.number);
         // One that exists was copied just before a kill.
-        let created = store.create(&path, text.into()).await;
-        created.map(drop).map_err(|error| error.to_string())?;
+        store.create(&path, text.into()).await.map_err(ArchiveError::from)?;
         after = last.number;
         let head = Head {
             number: last.number,
             hash: last.hash,
         };
         let noted = tokio::fs::write(&file, serde_json::to_vec(&head).expect("plain data")).await;
-        noted.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+        noted.map_err(Error::file("write", &file))?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_audit::Head;
 use synapse_engine_identity::Origin;
 
-use super::{Auditor, reading};
+use super::{AuditError, Auditor, reading};
 
 pub(super) const SHARE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -33,19 +33,19 @@ pub(super) fn of(auditor: &Auditor, node: Origin) -> Option<Head> {
     read(node, auditor.membership.state()?.setting(&name(node)))
 }
 
-pub(super) async fn share(auditor: &Auditor) -> Result<(), String> {
+pub(super) async fn share(auditor: &Auditor) -> Result<(), AuditError> {
     let Auditor { log, membership, .. } = auditor;
-    let (me, failed) = (auditor.shared.me, |error: crate::Error| error.to_string());
+    let me = auditor.shared.me;
     let is_member = membership
         .state()
         .is_some_and(|it| it.origins().any(|origin| origin == me));
     if !is_member || log.head().number == 0 || of(auditor, me) == Some(log.head()) {
         return Ok(());
     }
-    if let Some(before) = read(me, membership.setting(&name(me)).await.map_err(failed)?.as_deref()) {
+    if let Some(before) = read(me, membership.setting(&name(me)).await?.as_deref()) {
         let lost = before.lost();
         if !reading(log, move |directory| before.is_in(directory)).await? {
-            log.record(lost).await.map_err(|error| error.to_string())?;
+            log.record(lost).await?;
         }
     }
     let shared = Shared {
@@ -53,5 +53,5 @@ pub(super) async fn share(auditor: &Auditor) -> Result<(), String> {
         head: log.head(),
     };
     let text = serde_json::to_string(&shared).expect("plain data");
-    membership.put(&name(me), Some(&text)).await.map_err(failed)
+    Ok(membership.put(&name(me), Some(&text)).await?)
 }

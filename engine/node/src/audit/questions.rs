@@ -12,7 +12,7 @@ use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_membership::{Malformed, Request, Respondent, Response, Subject};
 use tokio::time::timeout;
 
-use super::{Auditor, heads, reading, schema};
+use super::{AuditError, Auditor, heads, reading, schema};
 
 /// A node reads 256 MB in that time.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +34,10 @@ impl Request for Question {
 
 impl Auditor {
     /// The answer of each member of each cell, or why there is none.
-    pub(crate) async fn ask_all<T: DeserializeOwned>(&self, question: Question) -> BTreeMap<NodeId, Result<T, String>> {
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        question: Question,
+    ) -> BTreeMap<NodeId, Result<T, AuditError>> {
         let (me, state) = (self.shared.me, self.membership.state());
         let mut nodes = state.map_or_else(
             || Vec::from_iter(self.shared.members().origins()),
@@ -48,22 +51,19 @@ impl Auditor {
         join_all(asked).await.into_iter().collect()
     }
 
-    async fn ask<T: DeserializeOwned>(&self, node: Origin, mut question: Question) -> Result<T, String> {
+    async fn ask<T: DeserializeOwned>(&self, node: Origin, mut question: Question) -> Result<T, AuditError> {
         if let Question::Verify(head) = &mut question {
             *head = heads::of(self, node);
         }
         let answer = if node == self.shared.me {
             self.read(question).await?
         } else {
-            let answer = self.membership.request(node, &question, ANSWER_TIMEOUT).await;
-            answer.map_err(|error| error.to_string())?
+            self.membership.request(node, &question, ANSWER_TIMEOUT).await?
         };
-        answer
-            .read()
-            .map_err(|error| format!("its answer cannot be read: {error}"))
+        Ok(answer.read()?)
     }
 
-    async fn read(&self, question: Question) -> Result<Response<Question>, String> {
+    async fn read(&self, question: Question) -> Result<Response<Question>, AuditError> {
         if !matches!(timeout(SERVER_TIMEOUT, schema::take(self)).await, Ok(Ok(()))) {
             tracing::warn!("the latest schema changes may not be in the audit log yet");
         }
@@ -85,13 +85,13 @@ impl Auditor {
 
 impl Respondent for Auditor {
     type Request = Question;
-    type Error = String;
+    type Error = AuditError;
 
     fn answer(
         self: Arc<Self>,
         _: Origin,
         question: Result<Question, Malformed>,
-    ) -> BoxFuture<'static, Result<Response<Question>, String>> {
-        Box::pin(async move { self.read(question.map_err(|_| "it runs an older program")?).await })
+    ) -> BoxFuture<'static, Result<Response<Question>, AuditError>> {
+        Box::pin(async move { self.read(question.map_err(|_| AuditError::UnknownQuestion)?).await })
     }
 }

@@ -19,11 +19,7 @@ const OLDEST: &str = "SELECT id::text, role::text, coalesce(host(address), 'loca
     to_jsonb(it) ->> 'client', (to_jsonb(it) ->> 'process')::oid \
     FROM synapse.unaudited it WHERE (SELECT synapse.accepts_key($1)) ORDER BY at LIMIT 200";
 
-pub(super) async fn take(auditor: &Auditor) -> Result<(), String> {
-    take_all(auditor).await.map_err(|error| error.to_string())
-}
-
-async fn take_all(auditor: &Auditor) -> Result<(), Error> {
+pub(super) async fn take(auditor: &Auditor) -> Result<(), Error> {
     let _taking = auditor.taking.lock().await;
     let (client, key) = (
         sql::connect(&auditor.shared, "audit").await?,

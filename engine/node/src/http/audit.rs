@@ -13,7 +13,7 @@ use synapse_engine_identity::NodeId;
 
 use super::Api;
 use super::failure::Failure;
-use crate::audit::{ANSWER_TIMEOUT, Question};
+use crate::audit::{ANSWER_TIMEOUT, AuditError, Question};
 
 const LIMIT: usize = 100;
 /// So many of the largest entries fit into one message between nodes.
@@ -120,12 +120,12 @@ fn time(text: String) -> Result<String, Failure> {
     Ok(humantime::format_rfc3339_micros(time.ok_or_else(wrong)?).to_string())
 }
 
-fn split<T>(answers: BTreeMap<NodeId, Result<T, String>>) -> (BTreeMap<NodeId, T>, BTreeMap<NodeId, String>) {
+fn split<T>(answers: BTreeMap<NodeId, Result<T, AuditError>>) -> (BTreeMap<NodeId, T>, BTreeMap<NodeId, String>) {
     let (mut read, mut unread) = (BTreeMap::new(), BTreeMap::new());
     for (node, answer) in answers {
         match answer {
             Ok(answer) => read.extend([(node, answer)]),
-            Err(why) => unread.extend([(node, why)]),
+            Err(why) => unread.extend([(node, why.to_string())]),
         }
     }
     (read, unread)
