@@ -24,11 +24,6 @@ impl Clock {
     }
 }
 
-/// The wall clock, as the standard library has it.
-pub fn system() -> SystemTime {
-    SystemTime::now()
-}
-
 /// The wall clock.
 pub fn now() -> PgTimestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use crate::answer::OpenCopy;
 use crate::audit::Auditor;
 use crate::backups::Backups;
-use crate::status::SlotWatch;
+use crate::status::{Reports, SlotWatch};
 
 /// A node from its start until it stops, or begins anew as another incarnation.
 #[derive(Debug)]
@@ -42,6 +42,9 @@ pub(crate) struct Daemon {
     pub(crate) archived: watch::Sender<synapse_backup_archive::Progress>,
     pub(crate) backups: Backups,
     pub(crate) slot: SlotWatch,
+    pub(crate) reports: Reports,
+    /// A status decodes blocks of journals. One is built at a time, however many ask over HTTP.
+    pub(crate) building: Arc<tokio::sync::Mutex<()>>,
     /// Copies of this node that joining peers are taking.
     pub(crate) copies: Mutex<BTreeMap<u64, Arc<OpenCopy>>>,
     /// Held while a resync of this node begins. It is no source meanwhile, so two nodes cannot replace each other's rows.
@@ -81,6 +84,8 @@ impl Daemon {
             archived: watch::Sender::default(),
             backups: Backups::default(),
             slot: SlotWatch::default(),
+            reports: Reports::default(),
+            building: Arc::default(),
             keys,
             copies: Mutex::default(),
             resync: tokio::sync::Mutex::default(),

@@ -36,17 +36,7 @@ use synapse_engine_context::error::Error;
 use tokio::net::TcpListener;
 
 use crate::daemon::Daemon;
-use crate::status::Reports;
 use routes::{Route, ask, change, document, get, given};
-
-/// What the handlers share.
-#[derive(Debug)]
-pub(crate) struct Api {
-    pub(crate) daemon: Arc<Daemon>,
-    pub(crate) reports: Reports,
-    /// A status decodes blocks of journals. One is built at a time, however many ask.
-    pub(crate) building: Arc<tokio::sync::Mutex<()>>,
-}
 
 /// Answers requests until the daemon stops. Requests in progress are finished first.
 ///
@@ -57,21 +47,16 @@ pub(crate) async fn run(
     listener: TcpListener,
     monitoring: Option<TcpListener>,
 ) -> Result<(), Error> {
-    let api = Arc::new(Api {
-        daemon: Arc::clone(&daemon),
-        reports: Reports::default(),
-        building: Arc::default(),
-    });
     let shared = &daemon.shared;
     let stopping = shared.shutdown.clone().cancelled_owned();
     // A bare router would be copied for each connection.
     let serving = axum::serve(
         listener,
-        router(Arc::clone(&api)).into_make_service_with_connect_info::<SocketAddr>(),
+        router(Arc::clone(&daemon)).into_make_service_with_connect_info::<SocketAddr>(),
     )
     .with_graceful_shutdown(stopping)
     .into_future();
-    let monitoring = OptionFuture::from(monitoring.map(|listener| monitoring::serve(Arc::clone(&api), listener)));
+    let monitoring = OptionFuture::from(monitoring.map(|listener| monitoring::serve(Arc::clone(&daemon), listener)));
     let monitoring = shared.shutdown.run_until_cancelled(monitoring);
     let (served, ..) = tokio::join!(serving, monitoring, daemon.slot.run(shared));
     served.map_err(|source| Error::File {
@@ -81,20 +66,20 @@ pub(crate) async fn run(
     })
 }
 
-fn router(api: Arc<Api>) -> Router {
+fn router(daemon: Arc<Daemon>) -> Router {
     let document = document(&routes());
     let (changes, questions): (Vec<Route>, Vec<Route>) = routes().into_iter().partition(|route| route.changes);
-    let serve = |router: Router<Arc<Api>>, route: Route| router.route(route.path, route.serves);
+    let serve = |router: Router<Arc<Daemon>>, route: Route| router.route(route.path, route.serves);
     let changes = changes.into_iter().fold(Router::new(), serve);
     questions
         .into_iter()
         .fold(Router::new(), serve)
-        .layer(from_fn_with_state(Arc::clone(&api), access::question))
-        .merge(changes.layer(from_fn_with_state(Arc::clone(&api), access::change)))
+        .layer(from_fn_with_state(Arc::clone(&daemon), access::question))
+        .merge(changes.layer(from_fn_with_state(Arc::clone(&daemon), access::change)))
         .route("/v1/openapi.json", axum::routing::get(async || Json(document)))
         .fallback(failure::nothing_here)
         .layer(from_fn(host::require))
-        .with_state(api)
+        .with_state(daemon)
 }
 
 /// All that is served. `docs/reference/http.md` has the same list.

@@ -13,7 +13,8 @@ use serde_json::{Map, Value, json};
 use synapse_engine_audit::{Act, Audit, Outcome};
 
 use super::failure::Failure;
-use super::{Api, token};
+use super::token;
+use crate::daemon::Daemon;
 use crate::tokens::{PREFIX, Scope};
 
 /// The changes that the scope `operate` may make. All others need `admin`.
@@ -64,15 +65,15 @@ pub(super) fn needed(path: &str, changes: bool) -> Option<Scope> {
 
 /// A named token is checked also where none is needed, so that its owner notices when it is revoked.
 pub(super) async fn question(
-    State(api): State<Arc<Api>>,
+    State(daemon): State<Arc<Daemon>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     let needed = needed(request.uri().path(), false);
-    let is_closed = api.daemon.shared.config.api.require_token && !OPEN.contains(&request.uri().path());
+    let is_closed = daemon.shared.config.api.require_token && !OPEN.contains(&request.uri().path());
     let given = token::given(request.headers());
     if needed.is_some() || given.starts_with(PREFIX) || is_closed && !given.is_empty() {
-        admit(&api, &mut request, needed).await?;
+        admit(&daemon, &mut request, needed).await?;
     } else if is_closed {
         // This is not recorded, because `synapsectl` first asks without its token.
         let failure = Failure::token("this node's API needs a token for reading too");
@@ -82,15 +83,19 @@ pub(super) async fn question(
 }
 
 /// A change begins only once it is recorded.
-pub(super) async fn change(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Result<Response, Failure> {
+pub(super) async fn change(
+    State(daemon): State<Arc<Daemon>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
     let needed = needed(request.uri().path(), true);
-    let mut act = admit(&api, &mut request, needed).await?;
+    let mut act = admit(&daemon, &mut request, needed).await?;
     let (head, body) = request.into_parts();
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(Failure::usage)?;
     let mut fields: Map<String, Value> = serde_json::from_slice(&body).unwrap_or_default();
     fields.retain(|name, value| !value.is_null() && RECORDED.split(' ').any(|it| it == name));
     act.detail = fields.into();
-    let log = api.daemon.auditor.log.clone();
+    let log = daemon.auditor.log.clone();
     let recorded = log.record(act.clone()).await;
     recorded.map_err(|error| Failure::refused(format!("nothing was done, because it cannot be recorded: {error}")))?;
     let mut ending = Ending {
@@ -113,7 +118,7 @@ pub(super) async fn change(State(api): State<Arc<Api>>, mut request: Request, ne
     Ok(response)
 }
 
-async fn admit(api: &Api, request: &mut Request, needed: Option<Scope>) -> Result<Act, Failure> {
+async fn admit(daemon: &Daemon, request: &mut Request, needed: Option<Scope>) -> Result<Act, Failure> {
     let path = request.uri().path().trim_start_matches("/v1");
     let mut act = Act {
         who: "unknown".to_owned(),
@@ -125,7 +130,7 @@ async fn admit(api: &Api, request: &mut Request, needed: Option<Scope>) -> Resul
         detail: json!({}),
         outcome: Outcome::Begun,
     };
-    let admitted = token::caller(api, token::given(request.headers()))
+    let admitted = token::caller(daemon, token::given(request.headers()))
         .await
         .and_then(|caller| {
             act.who = format!("token:{}", caller.name);
@@ -144,7 +149,7 @@ async fn admit(api: &Api, request: &mut Request, needed: Option<Scope>) -> Resul
         Ok(caller) => drop(request.extensions_mut().insert(caller)),
         Err(failure) => {
             // All refusals share one name, and so one rate.
-            api.daemon.auditor.log.note_refusal(Act {
+            daemon.auditor.log.note_refusal(Act {
                 what: "api.refused".to_owned(),
                 detail: json!({ "path": request.uri().path() }),
                 ..act.ended(Outcome::Refused)

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Query, State};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_audit::{Entry, Filter, Outcome, Verdict};
 use synapse_engine_identity::NodeId;
 
-use super::Api;
 use super::failure::Failure;
 use crate::audit::{ANSWER_TIMEOUT, AuditError, Question};
+use crate::daemon::Daemon;
 
 const LIMIT: usize = 100;
 /// So many of the largest entries fit into one message between nodes.
@@ -58,11 +56,7 @@ pub(crate) struct RestoreStep {
     rows: Option<u64>,
 }
 
-pub(crate) async fn list(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<Wanted>, QueryRejection>,
-) -> Result<Json<AuditEntries>, Failure> {
-    let Query(wanted) = query.map_err(|error| Failure::usage(error.body_text()))?;
+pub(crate) async fn list(daemon: Arc<Daemon>, wanted: Wanted) -> Result<Json<AuditEntries>, Failure> {
     let limit = Some(wanted.limit.unwrap_or(LIMIT)).filter(|it| (1..=LIMIT_MAX).contains(it));
     let limit = limit.ok_or_else(|| {
         Failure::usage(format!("the limit is 1 to {LIMIT_MAX}")).hint("go further back with `before`")
@@ -76,8 +70,8 @@ pub(crate) async fn list(
     };
     let as_json = serde_json::to_vec(&filter).expect("plain data");
     let (nodes, endpoints) = tokio::join!(
-        api.daemon.auditor.ask_all(Question::List(filter)),
-        api.daemon.writer.endpoint_logs.list(as_json, ANSWER_TIMEOUT)
+        daemon.auditor.ask_all(Question::List(filter)),
+        daemon.writer.endpoint_logs.list(as_json, ANSWER_TIMEOUT)
     );
     let (nodes, mut unread) = split::<Vec<Entry>>(nodes);
     let mut entries = Vec::from_iter(nodes.into_values().flatten());
@@ -93,17 +87,14 @@ pub(crate) async fn list(
     Ok(Json(AuditEntries { entries, more, unread }))
 }
 
-pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Json<AuditVerdicts> {
-    let (nodes, unread) = split(api.daemon.auditor.ask_all(Question::Verify(None)).await);
+pub(crate) async fn verify(daemon: Arc<Daemon>) -> Json<AuditVerdicts> {
+    let (nodes, unread) = split(daemon.auditor.ask_all(Question::Verify(None)).await);
     Json(AuditVerdicts { nodes, unread })
 }
 
 /// The entry that each change gets is all that it does.
-pub(crate) async fn restore(
-    _: State<Arc<Api>>,
-    body: Result<Json<RestoreStep>, JsonRejection>,
-) -> Result<Json<RestoreStep>, Failure> {
-    body.map_err(|error| Failure::usage(error.body_text()))
+pub(crate) async fn restore(_: Arc<Daemon>, step: RestoreStep) -> Json<RestoreStep> {
+    Json(step)
 }
 
 /// In the form of the entries, which sorts as text. A duration goes back from now.

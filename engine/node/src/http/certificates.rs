@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_membership::{CertificatesView, Revoked};
 use synapse_engine_transport::cert::Authority;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// For how long a token is valid unless something else is asked for: an hour.
 const VALID: u64 = 3600;
@@ -21,8 +19,8 @@ const VALID: u64 = 3600;
 const VALID_MAX: u64 = 30 * 24 * 3600;
 
 /// The cluster's certificates; `null` as long as the members are not agreed.
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Json<Option<CertificatesView>> {
-    Json(api.daemon.membership.certificates())
+pub(crate) async fn list(daemon: Arc<Daemon>) -> Json<Option<CertificatesView>> {
+    Json(daemon.membership.certificates())
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -46,14 +44,13 @@ pub(crate) struct Added {
 
 /// Makes a token with which one node can join.
 pub(crate) async fn add(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<AddRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    AddRequest { node, valid_seconds }: AddRequest,
 ) -> Result<Json<Added>, Failure> {
-    let Json(AddRequest { node, valid_seconds }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     if !(1..=VALID_MAX).contains(&valid_seconds) {
         return Err(Failure::usage("valid_seconds: expected 1 second to 30 days"));
     }
-    let adding = Arc::clone(&api.daemon.membership).add_node(node, Duration::from_secs(valid_seconds));
+    let adding = Arc::clone(&daemon.membership).add_node(node, Duration::from_secs(valid_seconds));
     let (token, expires) = adding.await?;
     Ok(Json(Added {
         node,
@@ -71,13 +68,12 @@ pub(crate) struct AdoptRequest {
 
 /// Gives the members the key of their authority.
 pub(crate) async fn adopt(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<AdoptRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    AdoptRequest { certificate, key }: AdoptRequest,
 ) -> Result<Json<CertificatesView>, Failure> {
-    let Json(AdoptRequest { certificate, key }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     let authority = Authority { certificate, key };
-    Arc::clone(&api.daemon.membership).adopt(authority).await?;
-    now(&api)
+    Arc::clone(&daemon.membership).adopt(authority).await?;
+    now(&daemon)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -85,13 +81,9 @@ pub(crate) async fn adopt(
 pub(crate) struct RotateRequest {}
 
 /// Begins to replace the authority.
-pub(crate) async fn rotate(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RotateRequest>, JsonRejection>,
-) -> Result<Json<CertificatesView>, Failure> {
-    let Json(RotateRequest {}) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    Arc::clone(&api.daemon.membership).rotate().await?;
-    now(&api)
+pub(crate) async fn rotate(daemon: Arc<Daemon>, _: RotateRequest) -> Result<Json<CertificatesView>, Failure> {
+    Arc::clone(&daemon.membership).rotate().await?;
+    now(&daemon)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -102,12 +94,11 @@ pub(crate) struct RenewRequest {
 
 /// Has a member issue itself a new certificate.
 pub(crate) async fn renew(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RenewRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    RenewRequest { node }: RenewRequest,
 ) -> Result<Json<CertificatesView>, Failure> {
-    let Json(RenewRequest { node }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    Arc::clone(&api.daemon.membership).renew(node).await?;
-    now(&api)
+    Arc::clone(&daemon.membership).renew(node).await?;
+    now(&daemon)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -118,20 +109,16 @@ pub(crate) enum RevokeRequest {
 }
 
 /// Has no member accept a certificate any more.
-pub(crate) async fn revoke(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RevokeRequest>, JsonRejection>,
-) -> Result<Json<CertificatesView>, Failure> {
-    let Json(request) = body.map_err(|error| Failure::usage(error.body_text()))?;
+pub(crate) async fn revoke(daemon: Arc<Daemon>, request: RevokeRequest) -> Result<Json<CertificatesView>, Failure> {
     let what = match request {
         RevokeRequest::Node(node) => Revoked::Node(node),
         RevokeRequest::Certificate(certificate) => Revoked::Certificate(certificate),
     };
-    Arc::clone(&api.daemon.membership).revoke(what).await?;
-    now(&api)
+    Arc::clone(&daemon.membership).revoke(what).await?;
+    now(&daemon)
 }
 
-fn now(api: &Api) -> Result<Json<CertificatesView>, Failure> {
-    let view = api.daemon.membership.certificates();
+fn now(daemon: &Daemon) -> Result<Json<CertificatesView>, Failure> {
+    let view = daemon.membership.certificates();
     view.map(Json).ok_or_else(|| Failure::unreachable("the daemon stops"))
 }

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use synapse_engine_context::error::Error;
 use synapse_engine_policies::trial::{self, CheckError, Checked};
 use tokio_postgres::error::SqlState;
 
-use super::Api;
 use super::conflicts::schema_and_name;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -23,13 +21,9 @@ pub(crate) struct Check {
 }
 
 /// Tries a function on rows of a table.
-pub(crate) async fn check(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Check>, JsonRejection>,
-) -> Result<Json<Checked>, Failure> {
-    let Json(Check { table, function }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (schema, name) = schema_and_name(&api.daemon.shared, &table).await?;
-    Ok(Json(trial::check(&api.daemon.shared, &schema, &name, &function).await?))
+pub(crate) async fn check(daemon: Arc<Daemon>, Check { table, function }: Check) -> Result<Json<Checked>, Failure> {
+    let (schema, name) = schema_and_name(&daemon.shared, &table).await?;
+    Ok(Json(trial::check(&daemon.shared, &schema, &name, &function).await?))
 }
 
 impl From<CheckError> for Failure {

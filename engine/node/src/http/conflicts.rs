@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_engine_apply::applying::Applying;
@@ -15,8 +13,8 @@ use synapse_engine_context::shared::Shared;
 use synapse_engine_context::tables::fitting;
 use tokio_postgres::error::SqlState;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// The default and the greatest number of conflicts in an answer. The size of their row images is limited, and so is
 /// the size of the answer.
@@ -60,37 +58,29 @@ struct LeftOutOf {
 }
 
 /// Lists the latest conflicts that match the query.
-pub(crate) async fn list(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
-) -> Result<Json<List>, Failure> {
-    let Query(query) = query.map_err(Failure::usage)?;
-    let mut asked = asked(&query, synapse_engine_context::clock::system())?;
-    in_full(&api.daemon.shared, &mut asked.filter).await?;
-    let listed = conflicts::list(&api.daemon.shared, &asked.filter, asked.page).await;
+pub(crate) async fn list(daemon: Arc<Daemon>, query: Vec<(String, String)>) -> Result<Json<List>, Failure> {
+    let mut asked = asked(&query, SystemTime::now())?;
+    in_full(&daemon.shared, &mut asked.filter).await?;
+    let listed = conflicts::list(&daemon.shared, &asked.filter, asked.page).await;
     let listed = listed.map_err(not_read)?;
     Ok(Json(List {
         listed: listed.ok_or_else(|| no_table(&asked.filter))?,
-        left_out: left_out(&api.daemon.applying, &asked.filter),
+        left_out: left_out(&daemon.applying, &asked.filter),
     }))
 }
 
 /// Counts the conflicts that match the query.
-pub(crate) async fn stats(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
-) -> Result<Json<Stats>, Failure> {
-    let Query(query) = query.map_err(Failure::usage)?;
+pub(crate) async fn stats(daemon: Arc<Daemon>, query: Vec<(String, String)>) -> Result<Json<Stats>, Failure> {
     if let Some((name, _)) = query.iter().find(|(name, _)| name == "limit" || name == "before") {
         return Err(Failure::usage(format!("{name}: stats counts them all")));
     }
-    let mut asked = asked(&query, synapse_engine_context::clock::system())?;
-    in_full(&api.daemon.shared, &mut asked.filter).await?;
-    let groups = conflicts::stats(&api.daemon.shared, &asked.filter).await;
+    let mut asked = asked(&query, SystemTime::now())?;
+    in_full(&daemon.shared, &mut asked.filter).await?;
+    let groups = conflicts::stats(&daemon.shared, &asked.filter).await;
     let groups = groups.map_err(not_read)?;
     Ok(Json(Stats {
         groups: groups.ok_or_else(|| no_table(&asked.filter))?,
-        left_out: left_out(&api.daemon.applying, &asked.filter),
+        left_out: left_out(&daemon.applying, &asked.filter),
     }))
 }
 

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::error::{AskError, Error};
@@ -20,7 +18,6 @@ use synapse_engine_join::{allow_writes, count_rows, refuse_writes, replace};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_wal_retry::poll;
 
-use super::Api;
 use super::failure::Failure;
 use crate::daemon::Daemon;
 use crate::source::{Unproven, prove};
@@ -48,12 +45,8 @@ pub(crate) struct Joining {
 }
 
 /// Has this node copied from another.
-pub(crate) async fn join(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<JoinRequest>, JsonRejection>,
-) -> Result<Json<Joining>, Failure> {
-    let Json(wanted) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (shared, from) = (&api.daemon.shared, wanted.from);
+pub(crate) async fn join(daemon: Arc<Daemon>, wanted: JoinRequest) -> Result<Json<Joining>, Failure> {
+    let (shared, from) = (&daemon.shared, wanted.from);
     let me = shared.me.node;
     if from == me {
         return Err(Failure::usage(format!("{me} cannot be copied from itself")));
@@ -70,12 +63,12 @@ pub(crate) async fn join(
         if !known && !is_elsewhere && origins.iter().any(|origin| origin.node != me) {
             return Err(Failure::unknown(format!("{from} is not known to {me}")));
         }
-        prove(&api.daemon, from).await?;
+        prove(&daemon, from).await?;
         if !wanted.confirm {
             return Err(Failure::refused(loss(shared).await).hint("add --confirm"));
         }
         // A task of its own goes on to its end when the client gives up. Otherwise writes would stay refused.
-        let replacing = tokio::spawn(begin_replacing(Arc::clone(&api.daemon), from));
+        let replacing = tokio::spawn(begin_replacing(Arc::clone(&daemon), from));
         replacing.await.expect("replacing a node does not panic")?;
         return Ok(Json(Joining { from, replaced: true }));
     }

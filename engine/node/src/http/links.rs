@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::messages::Request;
@@ -12,8 +10,8 @@ use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// One direction of a link: what `from` sends to `to`.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -31,26 +29,19 @@ pub(crate) struct Link {
     held: bool,
 }
 
-pub(crate) async fn hold(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Direction>, JsonRejection>,
-) -> Result<Json<Link>, Failure> {
-    let (from, to) = direction(&api.daemon.shared, body)?;
-    ask_one(&api.daemon.shared, from, Request::Hold { to }).await?;
+pub(crate) async fn hold(daemon: Arc<Daemon>, body: Direction) -> Result<Json<Link>, Failure> {
+    let (from, to) = direction(&daemon.shared, body)?;
+    ask_one(&daemon.shared, from, Request::Hold { to }).await?;
     Ok(Json(Link { from, to, held: true }))
 }
 
-pub(crate) async fn resume(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Direction>, JsonRejection>,
-) -> Result<Json<Link>, Failure> {
-    let (from, to) = direction(&api.daemon.shared, body)?;
-    ask_one(&api.daemon.shared, from, Request::Resume { to }).await?;
+pub(crate) async fn resume(daemon: Arc<Daemon>, body: Direction) -> Result<Json<Link>, Failure> {
+    let (from, to) = direction(&daemon.shared, body)?;
+    ask_one(&daemon.shared, from, Request::Resume { to }).await?;
     Ok(Json(Link { from, to, held: false }))
 }
 
-fn direction(shared: &Shared, body: Result<Json<Direction>, JsonRejection>) -> Result<(NodeId, NodeId), Failure> {
-    let Json(Direction { from, to }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+fn direction(shared: &Shared, Direction { from, to }: Direction) -> Result<(NodeId, NodeId), Failure> {
     let me = shared.me.node;
     let from = from.unwrap_or(me);
     if from == to {

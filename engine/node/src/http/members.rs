@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_compare::wait;
@@ -15,18 +13,18 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_membership::{LogView, NotChanged, View};
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// How long the others may take to apply what a drained node has committed. `synapsectl` waits for 30 s.
 const SEND_MAX: Duration = Duration::from_secs(20);
 
-pub(crate) async fn members(State(api): State<Arc<Api>>) -> Json<View> {
-    Json(api.daemon.membership.view())
+pub(crate) async fn members(daemon: Arc<Daemon>) -> Json<View> {
+    Json(daemon.membership.view())
 }
 
-pub(crate) async fn raft(State(api): State<Arc<Api>>) -> Json<Option<LogView>> {
-    Json(api.daemon.membership.log_view())
+pub(crate) async fn raft(daemon: Arc<Daemon>) -> Json<Option<LogView>> {
+    Json(daemon.membership.log_view())
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -44,12 +42,11 @@ pub(crate) struct Removed {
 
 /// Removes members from the cluster.
 pub(crate) async fn remove(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RemoveRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    RemoveRequest { nodes, confirm }: RemoveRequest,
 ) -> Result<Json<Removed>, Failure> {
-    let Json(RemoveRequest { nodes, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let membership = &api.daemon.membership;
-    let (members, state) = (api.daemon.shared.members(), membership.state());
+    let membership = &daemon.membership;
+    let (members, state) = (daemon.shared.members(), membership.state());
     let is_known = |node| members.get(node).is_some() || state.as_ref().is_some_and(|it| it.cell_of(node).is_some());
     let all_known = !nodes.is_empty() && nodes.iter().copied().all(is_known);
     if all_known && !confirm {
@@ -64,7 +61,7 @@ pub(crate) async fn remove(
             }
         };
         let mut losses: Vec<String> = nodes.iter().map(loss).collect();
-        losses.extend(super::moves::lost_with(&api, &nodes).await);
+        losses.extend(super::moves::lost_with(&daemon, &nodes).await);
         return Err(Failure::refused(losses.join("; ")).hint("add --confirm"));
     }
     // A task of its own goes on to its end when the client gives up. Otherwise a node might go on refusing writes.
@@ -90,13 +87,9 @@ pub(crate) struct Drained {
 }
 
 /// Has a member refuse writes, and waits until all others have everything.
-pub(crate) async fn drain(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<DrainRequest>, JsonRejection>,
-) -> Result<Json<Drained>, Failure> {
-    let Json(DrainRequest { node }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let shared = &api.daemon.shared;
-    Arc::clone(&api.daemon.membership).drain(node, true).await?;
+pub(crate) async fn drain(daemon: Arc<Daemon>, DrainRequest { node }: DrainRequest) -> Result<Json<Drained>, Failure> {
+    let shared = &daemon.shared;
+    Arc::clone(&daemon.membership).drain(node, true).await?;
     // The node does this by itself soon, and the answer says when it has.
     let refuses = ask_one(shared, node, Request::Writes { allowed: false }).await;
     refuses.map_err(|error| {
@@ -114,13 +107,9 @@ pub(crate) async fn drain(
 }
 
 /// Has a member take writes again.
-pub(crate) async fn resume(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<DrainRequest>, JsonRejection>,
-) -> Result<Json<Drained>, Failure> {
-    let Json(DrainRequest { node }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    Arc::clone(&api.daemon.membership).drain(node, false).await?;
-    ask_one(&api.daemon.shared, node, Request::Writes { allowed: true }).await?;
+pub(crate) async fn resume(daemon: Arc<Daemon>, DrainRequest { node }: DrainRequest) -> Result<Json<Drained>, Failure> {
+    Arc::clone(&daemon.membership).drain(node, false).await?;
+    ask_one(&daemon.shared, node, Request::Writes { allowed: true }).await?;
     Ok(Json(Drained {
         node,
         drained: false,

@@ -1,37 +1,29 @@
 //! `/metrics` in Prometheus' text format.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use synapse_engine_apply::conflicts::{Class, Conflicts, Counts};
-use synapse_engine_context::telemetry::{self, Counters};
+use synapse_engine_apply::conflicts::{Class, Counts};
+use synapse_engine_context::telemetry;
 use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
 use synapse_engine_transport::Keys;
 use synapse_shard_cells::Overview;
 use synapse_shard_endpoint::Endpoint;
 
-use super::Api;
 use super::queries::built;
 use crate::archive::Archived;
-use crate::status::{Certificates, Orphans, PeerState, PeerStatus, Status, seconds_left};
+use crate::daemon::Daemon;
+use crate::status::{Certificates, Orphans, PeerState, Status, seconds_left};
 
 pub(crate) const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
-    let status = built(Arc::clone(&api)).await;
-    let daemon = &api.daemon;
-    let page = render(
-        &status,
-        &daemon.shared.counters,
-        &daemon.applying.conflicts,
-        daemon.endpoint.as_deref(),
-    );
-    ([(CONTENT_TYPE, FORMAT)], page).into_response()
+pub(crate) async fn metrics(daemon: Arc<Daemon>) -> Response {
+    let status = built(Arc::clone(&daemon)).await;
+    ([(CONTENT_TYPE, FORMAT)], render(&daemon, &status)).into_response()
 }
 
 /// All metrics of an endpoint without a server.
@@ -45,124 +37,92 @@ pub(super) fn of_standalone(endpoint: &Endpoint, keys: &Keys) -> String {
 }
 
 /// All metrics of one daemon.
-fn render(status: &Status, counters: &Counters, conflicts: &Conflicts, endpoint: Option<&Endpoint>) -> String {
+fn render(daemon: &Daemon, status: &Status) -> String {
+    let (counters, conflicts) = (&daemon.shared.counters, &daemon.applying.conflicts);
+    let endpoint = daemon.endpoint.as_deref();
     let mut page = Page(endpoint.map(Endpoint::metrics).unwrap_or_default());
     let peers = || status.peers.iter();
-    page.family(telemetry::LAG_BYTES, "gauge", "WAL of a peer that is not applied here");
-    for peer in peers() {
-        page.sample(telemetry::LAG_BYTES, &[("peer", &peer.node)], peer.lag_bytes);
-    }
-    page.family(
-        telemetry::LAG_SECONDS,
-        "gauge",
-        "Age of a peer's oldest transaction that is not applied here",
-    );
-    for peer in peers() {
-        page.sample(telemetry::LAG_SECONDS, &[("peer", &peer.node)], peer.lag_seconds);
-    }
+    let help = "WAL of a peer that is not applied here";
+    let lags = peers().map(|peer| (&peer.node, peer.lag_bytes));
+    page.labelled(telemetry::LAG_BYTES, help, "peer", lags);
+    let help = "Age of a peer's oldest transaction that is not applied here";
+    let lags = peers().map(|peer| (&peer.node, peer.lag_seconds));
+    page.labelled(telemetry::LAG_SECONDS, help, "peer", lags);
     page.members(&status.membership);
     page.health(status);
     page.writer(status);
     status.sharding.iter().for_each(|it| page.cells(it));
     page.certificates(&status.certificates, endpoint);
-    page.clocks(&status.peers);
-    page.family(
-        telemetry::APPLIED_TRANSACTIONS,
-        "counter",
-        "Transactions of an origin that were applied",
-    );
-    for (origin, count) in counters.applied_by_origin() {
-        page.sample(telemetry::APPLIED_TRANSACTIONS, &[("origin", &origin)], count);
-    }
-    page.family(telemetry::APPLY_ROWS, "counter", "Rows applied, by the path they took");
-    let rows = &status.rows;
+    page.clocks(status);
+    let help = "Transactions of an origin that were applied";
+    let applied = counters.applied_by_origin();
+    page.labelled(telemetry::APPLIED_TRANSACTIONS, help, "origin", applied);
+    let (help, rows) = ("Rows applied, by the path they took", &status.rows);
     let paths = [
         ("guarded", rows.guarded),
         ("exact", rows.exact),
         ("skipped", rows.skipped),
         ("rechecked", rows.rechecked),
     ];
-    for (path, count) in paths {
-        page.sample(telemetry::APPLY_ROWS, &[("path", path)], count);
-    }
-    page.conflicts(
-        telemetry::CONFLICTS,
-        "Conflicts by table, kind and policy",
-        conflicts.found(),
-    );
-    page.conflicts(
-        telemetry::CONFLICTS_LEFT_OUT,
-        "Conflicts that are not in synapse.conflict_log",
-        conflicts.left_out(),
-    );
+    page.labelled(telemetry::APPLY_ROWS, help, "path", paths);
+    let help = "Conflicts by table, kind and policy";
+    page.conflicts(telemetry::CONFLICTS, help, conflicts.found());
+    let help = "Conflicts that are not in synapse.conflict_log";
+    page.conflicts(telemetry::CONFLICTS_LEFT_OUT, help, conflicts.left_out());
     page.orphans(&status.orphans);
     if let Some(archive) = &status.archive {
         page.archive(archive);
     }
-    for (name, kind, help, value) in single(status, counters) {
-        page.family(name, kind, help);
-        page.sample(name, &[], value);
-    }
+    let help = "Transactions captured from this node's own stream";
+    page.single(
+        telemetry::CAPTURED_TRANSACTIONS,
+        help,
+        counters.captured_transactions.get(),
+    );
+    let help = "Transactions of the applier";
+    page.single(telemetry::APPLY_BATCHES, help, counters.applied_batches.get());
+    let help = "Attempts of the applier that were rolled back and retried";
+    page.single(telemetry::APPLY_RETRIES, help, counters.retries.get());
+    let help = "Damaged blocks of journals that were repaired";
+    page.single(telemetry::JOURNAL_REPAIRED_BLOCKS, help, counters.repaired_blocks.get());
+    page.single(telemetry::JOURNAL_BYTES, "Journals on disk", status.journal_bytes);
+    let help = "Resident memory of the daemon";
+    page.single(telemetry::MEMORY_BYTES, help, status.memory_bytes);
+    page.single(telemetry::DISPLACED_ROWS, "Rows of synapse.displaced", status.displaced);
     page.0
-}
-
-/// Metrics of one value each: name, kind, help, value.
-fn single(status: &Status, counters: &Counters) -> [(&'static str, &'static str, &'static str, u64); 7] {
-    [
-        (
-            telemetry::CAPTURED_TRANSACTIONS,
-            "counter",
-            "Transactions captured from this node's own stream",
-            counters.captured_transactions.get(),
-        ),
-        (
-            telemetry::APPLY_BATCHES,
-            "counter",
-            "Transactions of the applier",
-            counters.applied_batches.get(),
-        ),
-        (
-            telemetry::APPLY_RETRIES,
-            "counter",
-            "Attempts of the applier that were rolled back and retried",
-            counters.retries.get(),
-        ),
-        (
-            telemetry::JOURNAL_REPAIRED_BLOCKS,
-            "counter",
-            "Damaged blocks of journals that were repaired",
-            counters.repaired_blocks.get(),
-        ),
-        (
-            telemetry::JOURNAL_BYTES,
-            "gauge",
-            "Journals on disk",
-            status.journal_bytes,
-        ),
-        (
-            telemetry::MEMORY_BYTES,
-            "gauge",
-            "Resident memory of the daemon",
-            status.memory_bytes,
-        ),
-        (
-            telemetry::DISPLACED_ROWS,
-            "gauge",
-            "Rows of synapse.displaced",
-            status.displaced,
-        ),
-    ]
 }
 
 /// The text so far.
 struct Page(String);
 
 impl Page {
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
+    /// By the convention of Prometheus, the names of counters end with `_total`, and no others do.
+    fn family(&mut self, name: &str, help: &str) {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
     }
 
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
+    /// A metric without labels.
+    fn single(&mut self, name: &str, help: &str, value: impl Display) {
+        self.family(name, help);
+        self.sample(name, &[], value);
+    }
+
+    /// A metric with a sample for each value of one label.
+    fn labelled<L: Display, V: Display>(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        samples: impl IntoIterator<Item = (L, V)>,
+    ) {
+        self.family(name, help);
+        for (of, value) in samples {
+            self.sample(name, &[(label, &of.to_string())], value);
+        }
+    }
+
+    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         let labels: Vec<String> = labels
             .iter()
             .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
@@ -176,223 +136,101 @@ impl Page {
     }
 
     fn certificates(&mut self, certificates: &Certificates, endpoint: Option<&Endpoint>) {
-        let name = telemetry::CERTIFICATE_SECONDS;
-        self.family(
-            name,
-            "gauge",
-            "How long a certificate is still valid; negative after it has expired",
-        );
+        let help = "How long a certificate is still valid; negative after it has expired";
         let of_clients = endpoint.and_then(Endpoint::expiry);
         let of_clients = of_clients.map(|end| ("endpoint", seconds_left(end, SystemTime::now())));
-        for (certificate, left) in certificates.seconds_left.into_iter().chain(of_clients) {
-            self.sample(name, &[("certificate", certificate)], left);
-        }
-        let name = telemetry::CERTIFICATE_WARNING_SECONDS;
-        self.family(
-            name,
-            "gauge",
-            "With less time left, a certificate should have been renewed",
-        );
-        for (certificate, seconds) in certificates.warning_seconds {
-            self.sample(name, &[("certificate", certificate)], seconds);
-        }
+        let left = certificates.seconds_left.into_iter().chain(of_clients);
+        self.labelled(telemetry::CERTIFICATE_SECONDS, help, "certificate", left);
+        let help = "With less time left, a certificate should have been renewed";
+        let limits = certificates.warning_seconds;
+        self.labelled(telemetry::CERTIFICATE_WARNING_SECONDS, help, "certificate", limits);
     }
 
     fn writer(&mut self, status: &Status) {
         let Some(writer) = &status.writer else { return };
-        for (name, kind, help, value) in [
-            (
-                telemetry::WRITER,
-                "gauge",
-                "Whether this node holds the writer lease",
-                u64::from(writer.node == Some(status.node)),
-            ),
-            (
-                telemetry::WRITER_EPOCH,
-                "gauge",
-                "Grows with each change of the writer",
-                writer.epoch,
-            ),
-            (
-                telemetry::QUORUM_DEGRADED,
-                "gauge",
-                "Whether commits continue without a quorum",
-                writer.degraded.into(),
-            ),
-            (
-                telemetry::QUORUM_DEADLOCKS,
-                "counter",
-                "How often remote_apply was weakened to end a deadlock",
-                writer.deadlocks,
-            ),
-        ] {
-            self.family(name, kind, help);
-            self.sample(name, &[], value);
-        }
+        let help = "Whether this node holds the writer lease";
+        self.single(telemetry::WRITER, help, u8::from(writer.node == Some(status.node)));
+        let help = "Grows with each change of the writer";
+        self.single(telemetry::WRITER_EPOCH, help, writer.epoch);
+        let help = "Whether commits continue without a quorum";
+        self.single(telemetry::QUORUM_DEGRADED, help, u8::from(writer.degraded));
+        let help = "How often remote_apply was weakened to end a deadlock";
+        self.single(telemetry::QUORUM_DEADLOCKS, help, writer.deadlocks);
     }
 
-    fn cells(
-        &mut self,
-        Overview {
-            cells,
-            rebalancing,
-            point_failed,
-            ..
-        }: &Overview,
-    ) {
-        let counts = || cells.iter().map(|it| (it.name, it.counts()));
-        self.family(telemetry::CELL_UP, "gauge", "Whether a cell's writer answers");
-        for (cell, counts) in counts() {
-            self.sample(
-                telemetry::CELL_UP,
-                &[("cell", cell.as_str())],
-                u8::from(counts.is_some()),
-            );
-        }
+    fn cells(&mut self, overview: &Overview) {
+        let counts = || overview.cells.iter().map(|it| (it.name, it.counts()));
+        let up = counts().map(|(cell, counts)| (cell, u8::from(counts.is_some())));
+        self.labelled(telemetry::CELL_UP, "Whether a cell's writer answers", "cell", up);
         let known = || counts().filter_map(|(cell, counts)| Some((cell, counts?)));
-        self.family(telemetry::CELL_SHARDS, "gauge", "Shards that a cell serves");
-        for (cell, (served, _)) in known() {
-            self.sample(telemetry::CELL_SHARDS, &[("cell", cell.as_str())], served);
-        }
-        self.family(
-            telemetry::CELL_MOVING_SHARDS,
-            "gauge",
-            "Shards that a cell sends or gets",
-        );
-        for (cell, (_, moving)) in known() {
-            self.sample(telemetry::CELL_MOVING_SHARDS, &[("cell", cell.as_str())], moving);
-        }
+        let served = known().map(|(cell, (served, _))| (cell, served));
+        self.labelled(telemetry::CELL_SHARDS, "Shards that a cell serves", "cell", served);
+        let help = "Shards that a cell sends or gets";
+        let moving = known().map(|(cell, (_, moving))| (cell, moving));
+        self.labelled(telemetry::CELL_MOVING_SHARDS, help, "cell", moving);
         let help = "What a cell has sent in its present or last move";
-        self.family(telemetry::CELL_MOVE_SENT_BYTES, "gauge", help);
-        for cell in cells.iter().filter(|it| it.error.is_none()) {
-            let labels = [("cell", cell.name.as_str())];
-            self.sample(telemetry::CELL_MOVE_SENT_BYTES, &labels, cell.progress.bytes);
-        }
-        let has_failed = rebalancing.as_ref().is_some_and(|it| it.failure.is_some());
-        self.family(
-            telemetry::REBALANCING_FAILED,
-            "gauge",
-            "Whether the last attempt to even the cells has failed",
-        );
-        self.sample(telemetry::REBALANCING_FAILED, &[], u8::from(has_failed));
+        let answering = overview.cells.iter().filter(|it| it.error.is_none());
+        let sent = answering.map(|cell| (cell.name, cell.progress.bytes));
+        self.labelled(telemetry::CELL_MOVE_SENT_BYTES, help, "cell", sent);
+        let help = "Whether the last attempt to even the cells has failed";
+        let has_failed = overview.rebalancing.as_ref().is_some_and(|it| it.failure.is_some());
+        self.single(telemetry::REBALANCING_FAILED, help, u8::from(has_failed));
         let help = "Whether the last restore point of all cells has failed";
-        self.family(telemetry::RESTORE_POINT_FAILED, "gauge", help);
-        self.sample(telemetry::RESTORE_POINT_FAILED, &[], u8::from(*point_failed));
+        self.single(telemetry::RESTORE_POINT_FAILED, help, u8::from(overview.point_failed));
     }
 
     fn archive(&mut self, archive: &Archived) {
-        let lag = "WAL of the server that the archive does not hold durably";
-        let received = "WAL that was received for the archive";
-        let gaps = "Gaps in the archived WAL";
-        for (name, kind, help, value) in [
-            (telemetry::ARCHIVE_LAG_BYTES, "gauge", lag, archive.lag_bytes),
-            (
-                telemetry::ARCHIVE_RECEIVED_BYTES,
-                "counter",
-                received,
-                archive.received_bytes,
-            ),
-            (telemetry::ARCHIVE_GAPS, "gauge", gaps, archive.gaps as u64),
-        ] {
-            self.family(name, kind, help);
-            self.sample(name, &[], value);
-        }
-        self.gauge(
-            telemetry::ARCHIVE_SLOT_RETAINED_BYTES,
-            "WAL that the server keeps for the archive's slot",
-            archive.retained_bytes.unwrap_or(0),
-        );
-        let backup = &archive.backup;
-        self.gauge(
-            telemetry::BACKUP_FAILED,
-            "Whether the daemon's last base backup failed (1)",
-            u8::from(backup.error().is_some()),
-        );
-        let age = backup
-            .age_seconds
-            .map_or_else(|| "+Inf".to_owned(), |age| age.to_string());
-        self.gauge(
-            telemetry::BACKUP_AGE_SECONDS,
-            "Age of the newest base backup that can be restored; infinite if none is known",
-            age,
-        );
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: impl std::fmt::Display) {
-        self.family(name, "gauge", help);
-        self.sample(name, &[], value);
+        let help = "WAL of the server that the archive does not hold durably";
+        self.single(telemetry::ARCHIVE_LAG_BYTES, help, archive.lag_bytes);
+        let help = "WAL that was received for the archive";
+        self.single(telemetry::ARCHIVE_RECEIVED_BYTES, help, archive.received_bytes);
+        self.single(telemetry::ARCHIVE_GAPS, "Gaps in the archived WAL", archive.gaps);
+        let help = "WAL that the server keeps for the archive's slot";
+        let retained = archive.retained_bytes.unwrap_or(0);
+        self.single(telemetry::ARCHIVE_SLOT_RETAINED_BYTES, help, retained);
+        let (help, backup) = ("Whether the daemon's last base backup failed (1)", &archive.backup);
+        self.single(telemetry::BACKUP_FAILED, help, u8::from(backup.error().is_some()));
+        let help = "Age of the newest base backup that can be restored; infinite if none is known";
+        let age = backup.age_seconds.map(|age| age.to_string());
+        self.single(telemetry::BACKUP_AGE_SECONDS, help, age.as_deref().unwrap_or("+Inf"));
     }
 
     fn health(&mut self, status: &Status) {
-        self.gauge(
-            telemetry::STREAMING,
-            "Whether this node is capturing and applying changes (1)",
-            u8::from(status.streaming),
-        );
-        self.gauge(telemetry::PROBLEMS, "Problems in the status", status.problems.len());
-        self.gauge(
-            telemetry::JOURNAL_LIMIT_BYTES,
-            "The limit of the journals",
-            status.journal_limit_bytes,
-        );
-        self.gauge(
-            telemetry::SLOT_RETAINED_BYTES,
-            "WAL that the server keeps for the daemon's slot",
-            status.slot.retained_bytes,
-        );
-        self.family(telemetry::LINK_UP, "gauge", "Whether the link from a peer is up (1)");
-        for peer in &status.peers {
-            self.sample(
-                telemetry::LINK_UP,
-                &[("peer", &peer.node)],
-                u8::from(peer.state != PeerState::Connecting),
-            );
-        }
+        let help = "Whether this node is capturing and applying changes (1)";
+        self.single(telemetry::STREAMING, help, u8::from(status.streaming));
+        self.single(telemetry::PROBLEMS, "Problems in the status", status.problems.len());
+        let help = "The limit of the journals";
+        self.single(telemetry::JOURNAL_LIMIT_BYTES, help, status.journal_limit_bytes);
+        let help = "WAL that the server keeps for the daemon's slot";
+        self.single(telemetry::SLOT_RETAINED_BYTES, help, status.slot.retained_bytes);
+        let (help, peers) = ("Whether the link from a peer is up (1)", status.peers.iter());
+        let up = peers.map(|peer| (&peer.node, u8::from(peer.state != PeerState::Connecting)));
+        self.labelled(telemetry::LINK_UP, help, "peer", up);
     }
 
     fn members(&mut self, view: &View) {
-        let name = telemetry::MEMBER_ALIVE;
-        self.family(
-            name,
-            "gauge",
-            "Whether a member is alive (1), as far as this node or others can tell",
-        );
-        for member in &view.members {
-            let alive = u8::from(matches!(member.state, Health::Alive | Health::Suspect));
-            self.sample(name, &[("node", &member.node.to_string())], alive);
-        }
+        let help = "Whether a member is alive (1), as far as this node or others can tell";
+        let is_alive = |state| u8::from(matches!(state, Health::Alive | Health::Suspect));
+        let alive = view.members.iter().map(|it| (it.node, is_alive(it.state)));
+        self.labelled(telemetry::MEMBER_ALIVE, help, "node", alive);
         if view.agreed {
-            let name = telemetry::MAJORITY;
-            self.family(
-                name,
-                "gauge",
-                "Whether a majority of the members can decide about the cluster (1)",
-            );
-            self.sample(name, &[], u8::from(view.leader.is_some()));
+            let help = "Whether a majority of the members can decide about the cluster (1)";
+            self.single(telemetry::MAJORITY, help, u8::from(view.leader.is_some()));
         }
     }
 
-    fn clocks(&mut self, peers: &[PeerStatus]) {
-        let name = telemetry::CLOCK_SKEW_SECONDS;
-        self.family(name, "gauge", "How far this node's clock is ahead of a peer's");
-        for peer in peers {
-            if let Some(skew) = peer.clock_skew_seconds {
-                self.sample(name, &[("peer", &peer.node)], skew);
-            }
-        }
-        let name = telemetry::CLOCK_HELD_SECONDS;
-        self.family(
-            name,
-            "gauge",
-            "How long a peer's transactions wait because their time lies too far ahead",
-        );
-        for peer in peers {
-            self.sample(name, &[("peer", &peer.node)], peer.held_seconds.unwrap_or(0.0));
-        }
+    fn clocks(&mut self, status: &Status) {
+        let peers = || status.peers.iter();
+        let help = "How far this node's clock is ahead of a peer's";
+        let skews = peers().filter_map(|peer| Some((&peer.node, peer.clock_skew_seconds?)));
+        self.labelled(telemetry::CLOCK_SKEW_SECONDS, help, "peer", skews);
+        let help = "How long a peer's transactions wait because their time lies too far ahead";
+        let held = peers().map(|peer| (&peer.node, peer.held_seconds.unwrap_or(0.0)));
+        self.labelled(telemetry::CLOCK_HELD_SECONDS, help, "peer", held);
     }
 
     fn conflicts(&mut self, name: &str, help: &str, counts: Counts) {
-        self.family(name, "counter", help);
+        self.family(name, help);
         for (Class { table, kind, policy }, count) in counts {
             self.sample(name, &[("table", &table), ("kind", kind), ("policy", &policy)], count);
         }
@@ -400,26 +238,20 @@ impl Page {
 
     fn orphans(&mut self, orphans: &Orphans) {
         let help = "Rows with a broken foreign key, by how they were handled";
-        self.family(telemetry::ORPHANS, "counter", help);
         let ended = [
             ("restored", orphans.restored),
             ("deleted", orphans.deleted),
             ("left_to_others", orphans.left_to_others),
         ];
-        for (outcome, count) in ended {
-            self.sample(telemetry::ORPHANS, &[("outcome", outcome)], count);
-        }
+        self.labelled(telemetry::ORPHANS, help, "outcome", ended);
         let help =
             "Entries of synapse.orphans, by whether they wait, stay by their table's rule, or refer to a displaced row";
-        self.family(telemetry::ORPHANS_STANDING, "gauge", help);
         let counts = [
             ("waiting", orphans.waiting),
             ("reported", orphans.reported),
             ("displaced", orphans.displaced),
         ];
-        for (state, count) in counts {
-            self.sample(telemetry::ORPHANS_STANDING, &[("state", state)], count);
-        }
+        self.labelled(telemetry::ORPHANS_STANDING, help, "state", counts);
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) {

@@ -17,9 +17,20 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::failure::Failure;
-use super::{Api, metrics, page, queries, readiness};
+use super::{metrics, queries, readiness, routes};
+use crate::daemon::Daemon;
 use crate::status::Status;
 
+/// The routes of the first address that this one has too.
+const SHARED: [&str; 7] = [
+    "/",
+    "/healthz",
+    "/readyz",
+    "/check/writer-port",
+    "/check/reader-port",
+    "/check/writer",
+    "/metrics",
+];
 /// Further connections wait in the kernel's queue. Strangers cannot use up the daemon's file descriptors.
 const CONNECTIONS_MAX: usize = 128;
 /// How long a client may take to send its request.
@@ -30,20 +41,15 @@ const CONNECTION_MAX: Duration = Duration::from_secs(30);
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 /// Answers until it is dropped.
-pub(super) async fn serve(api: Arc<Api>, listener: TcpListener) {
-    let router = Router::new()
-        .route("/", get(page::page))
-        .route("/healthz", get(queries::healthz))
-        .route("/readyz", get(readiness::readyz))
-        .route("/check/writer-port", get(readiness::writer_port))
-        .route("/check/reader-port", get(readiness::reader_port))
-        .route("/check/writer", get(readiness::writer))
-        .route("/metrics", get(metrics::metrics))
+pub(super) async fn serve(daemon: Arc<Daemon>, listener: TcpListener) {
+    let shared = routes().into_iter().filter(|route| SHARED.contains(&route.path));
+    let router = shared
+        .fold(Router::new(), |router, route| router.route(route.path, route.serves))
         .route("/v1/status", get(status))
         .fallback(async || {
             Failure::unknown("this address serves monitoring only").hint("ask [api] listen, on the node itself")
         })
-        .with_state(api);
+        .with_state(daemon);
     serve_routes(router, listener).await;
 }
 
@@ -89,6 +95,6 @@ async fn serve_routes(router: Router, mut listener: TcpListener) {
     }
 }
 
-async fn status(api: State<Arc<Api>>) -> Json<Status> {
-    Json(queries::status(api).await.0.without_values())
+async fn status(State(daemon): State<Arc<Daemon>>) -> Json<Status> {
+    Json(queries::status(daemon).await.0.without_values())
 }

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
@@ -14,8 +12,8 @@ use synapse_shard_cells::{
 };
 use synapse_shard_twophase::{Decision, Id};
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -93,18 +91,14 @@ pub(crate) struct RemoveRequest {
     confirm: bool,
 }
 
-pub(crate) async fn add(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<AddRequest>, JsonRejection>,
-) -> Result<Json<CellPlan>, Failure> {
-    let Json(AddRequest {
+pub(crate) async fn add(daemon: Arc<Daemon>, request: AddRequest) -> Result<Json<CellPlan>, Failure> {
+    let AddRequest {
         cell,
         capacity,
         confirm,
-    }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    know(&api, &[cell]).await?;
-    let plan = api
-        .daemon
+    } = request;
+    know(&daemon, &[cell]).await?;
+    let plan = daemon
         .moves
         .add_cell(cell, capacity, confirm)
         .await
@@ -114,17 +108,15 @@ pub(crate) async fn add(
 }
 
 pub(crate) async fn remove(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RemoveRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    RemoveRequest { cell, confirm }: RemoveRequest,
 ) -> Result<Json<CellPlan>, Failure> {
-    let Json(RemoveRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     if cell.is_main() {
         return Err(Failure::refused("main has the unsharded tables, so it stays")
             .hint("`synapsectl cell drain main` takes its shards"));
     }
-    know(&api, &[cell]).await?;
-    let plan = api
-        .daemon
+    know(&daemon, &[cell]).await?;
+    let plan = daemon
         .moves
         .remove_cell(cell, confirm)
         .await
@@ -132,42 +124,34 @@ pub(crate) async fn remove(
     plan.map(Json).ok_or_else(|| no_cell(cell))
 }
 
-pub(crate) async fn parts(State(api): State<Arc<Api>>) -> Json<Vec<OpenPart>> {
-    Json(api.daemon.moves.open_parts().await)
+pub(crate) async fn parts(daemon: Arc<Daemon>) -> Json<Vec<OpenPart>> {
+    Json(daemon.moves.open_parts().await)
 }
 
-pub(crate) async fn waits(State(api): State<Arc<Api>>) -> Json<Waits> {
-    Json(api.daemon.moves.waits().await)
+pub(crate) async fn waits(daemon: Arc<Daemon>) -> Json<Waits> {
+    Json(daemon.moves.waits().await)
 }
 
 pub(crate) async fn settle(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<SettleRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    SettleRequest { id, commit }: SettleRequest,
 ) -> Result<Json<Vec<OpenPart>>, Failure> {
-    let Json(SettleRequest { id, commit }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     let decision = if commit { Decision::Committed } else { Decision::Aborted };
     let unknown =
         || Failure::unknown(format!("no cell has an open part of {id:?}")).hint("`synapsectl cell settle` lists them");
-    let settled = api
-        .daemon
-        .moves
-        .settle(Id(id.parse().map_err(|_| unknown())?), decision);
+    let settled = daemon.moves.settle(Id(id.parse().map_err(|_| unknown())?), decision);
     let parts = settled.await.map_err(Failure::refused)?;
     Some(Json(parts)).filter(|it| !it.is_empty()).ok_or_else(unknown)
 }
 
-pub(crate) async fn cells(State(api): State<Arc<Api>>) -> Json<Vec<Cell>> {
-    Json(api.daemon.moves.cells().await)
+pub(crate) async fn cells(daemon: Arc<Daemon>) -> Json<Vec<Cell>> {
+    Json(daemon.moves.cells().await)
 }
 
-pub(crate) async fn begin(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<MoveRequest>, JsonRejection>,
-) -> Result<Json<Plan>, Failure> {
-    let Json(request) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (moves, to) = (&api.daemon.moves, request.to);
+pub(crate) async fn begin(daemon: Arc<Daemon>, request: MoveRequest) -> Result<Json<Plan>, Failure> {
+    let (moves, to) = (&daemon.moves, request.to);
     let shards: synapse_shard_map::ShardSet = request.shards.parse().map_err(Failure::usage)?;
-    know(&api, &[to]).await?;
+    know(&daemon, &[to]).await?;
     let plan = moves.plan(shards, to).await.map_err(Failure::unreachable)?;
     let mut plan = plan.ok_or_else(|| no_cell(to))?;
     if let Some(first) = plan
@@ -182,12 +166,12 @@ pub(crate) async fn begin(
 }
 
 /// A daemon that has just started may not have heard of a cell yet. So it asks a majority before it says that there is none.
-async fn know(api: &Api, cells: &[CellName]) -> Result<(), Failure> {
-    let names = api.daemon.moves.names();
+async fn know(daemon: &Daemon, cells: &[CellName]) -> Result<(), Failure> {
+    let names = daemon.moves.names();
     if !names.is_empty() && cells.iter().all(|it| names.contains(it)) {
         return Ok(());
     }
-    api.daemon.membership.catch_up().await.map_err(|error| {
+    daemon.membership.catch_up().await.map_err(|error| {
         Failure::unreachable(format!("this node does not know the cells yet: {error}"))
             .hint("try again, or ask another node")
     })
@@ -197,14 +181,11 @@ fn no_cell(name: CellName) -> Failure {
     Failure::unknown(format!("there is no cell {name}")).hint("`synapsectl cell list` names the cells")
 }
 
-pub(crate) async fn rebalance(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<RebalanceRequest>, JsonRejection>,
-) -> Result<Json<Plan>, Failure> {
-    let Json(RebalanceRequest { change, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+pub(crate) async fn rebalance(daemon: Arc<Daemon>, request: RebalanceRequest) -> Result<Json<Plan>, Failure> {
+    let RebalanceRequest { change, confirm } = request;
     let named = Vec::from_iter(change.cells());
-    know(&api, &named).await?;
-    let moves = several(&api).await?;
+    know(&daemon, &named).await?;
+    let moves = several(&daemon).await?;
     if let Some(unknown) = change.cells().find(|it| !moves.names().contains(it)) {
         return Err(no_cell(unknown));
     }
@@ -215,61 +196,54 @@ pub(crate) async fn rebalance(
         .map_err(Failure::unreachable)
 }
 
-async fn several(api: &Api) -> Result<&Moves, Failure> {
-    know(api, &[]).await?;
+async fn several(daemon: &Daemon) -> Result<&Moves, Failure> {
+    know(daemon, &[]).await?;
     let one = || {
         Failure::refused("the cluster has one cell")
             .hint("start nodes with another [node] cell, and run `synapsectl cell add`")
     };
-    Some(&*api.daemon.moves).filter(|it| it.has_cells()).ok_or_else(one)
+    Some(&*daemon.moves).filter(|it| it.has_cells()).ok_or_else(one)
 }
 
-pub(crate) async fn rebalancing(State(api): State<Arc<Api>>) -> Result<Json<Rebalancing>, Failure> {
-    api.daemon
-        .moves
-        .rebalancing()
-        .await
-        .map(Json)
-        .map_err(Failure::unreachable)
+pub(crate) async fn rebalancing(daemon: Arc<Daemon>) -> Result<Json<Rebalancing>, Failure> {
+    daemon.moves.rebalancing().await.map(Json).map_err(Failure::unreachable)
 }
 
 pub(crate) async fn pause(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<PauseRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    PauseRequest { paused }: PauseRequest,
 ) -> Result<Json<Rebalancing>, Failure> {
-    let Json(PauseRequest { paused }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    several(&api).await?.pause(paused).await.map_err(Failure::unreachable)?;
-    rebalancing(State(api)).await
+    several(&daemon)
+        .await?
+        .pause(paused)
+        .await
+        .map_err(Failure::unreachable)?;
+    rebalancing(daemon).await
 }
 
-pub(crate) async fn cancel(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<CancelRequest>, JsonRejection>,
-) -> Result<Json<Cancelled>, Failure> {
-    let Json(CancelRequest {}) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let cells = api.daemon.moves.cancel().await.map_err(Failure::unreachable)?;
+pub(crate) async fn cancel(daemon: Arc<Daemon>, _: CancelRequest) -> Result<Json<Cancelled>, Failure> {
+    let cells = daemon.moves.cancel().await.map_err(Failure::unreachable)?;
     Ok(Json(Cancelled { cells }))
 }
 
 /// Says which shards would be lost with these nodes: those of a cell that would have none left.
-pub(super) async fn lost_with(api: &Api, nodes: &BTreeSet<NodeId>) -> Option<String> {
-    let agreed = api.daemon.membership.state()?;
+pub(super) async fn lost_with(daemon: &Daemon, nodes: &BTreeSet<NodeId>) -> Option<String> {
+    let agreed = daemon.membership.state()?;
     let ends = |cell| agreed.members(cell).origins().all(|it| nodes.contains(&it.node));
     let cell = nodes
         .iter()
         .filter_map(|node| agreed.cell_of(*node))
         .find(|cell| !cell.is_main() && ends(*cell))?;
-    let others = api.daemon.moves.cells().await.into_iter().filter(|it| !ends(it.name));
+    let others = daemon.moves.cells().await.into_iter().filter(|it| !ends(it.name));
     let served = others.filter_map(|it| it.shards?.parse().ok());
     let lost = served.fold(synapse_shard_map::ShardSet::ALL, |lost, served| lost - served);
     (lost.count() > 0).then(|| format!("cell {cell} would end, and no other cell serves the shards {lost}"))
 }
 
 pub(crate) async fn point(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<PointRequest>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    PointRequest { name }: PointRequest,
 ) -> Result<Json<RestorePoint>, Failure> {
-    let Json(PointRequest { name }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     // `--target-point` also takes a time, and `latest`.
     let is_name = |it: &str| {
         let is_plain = it.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it));
@@ -279,7 +253,7 @@ pub(crate) async fn point(
         return Err(Failure::usage("that cannot be the name of a restore point")
             .hint("begin with a letter, use up to 63 letters, digits, _, - and ., and do not call it latest"));
     }
-    several(&api)
+    several(&daemon)
         .await?
         .point(name)
         .await
@@ -287,8 +261,8 @@ pub(crate) async fn point(
         .map_err(Failure::unreachable)
 }
 
-pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<Audit>, Failure> {
-    several(&api)
+pub(crate) async fn verify(daemon: Arc<Daemon>) -> Result<Json<Audit>, Failure> {
+    several(&daemon)
         .await?
         .audit()
         .await

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY};
 use axum::response::{Html, IntoResponse, Response};
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
-use super::Api;
 use super::routes::Answer;
+use crate::daemon::Daemon;
 
 pub(crate) struct Page;
 
-pub(crate) async fn page(_: State<Arc<Api>>) -> Page {
+pub(crate) async fn page(_: Arc<Daemon>) -> Page {
     Page
 }
 

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use synapse_engine_policies::PolicyChange;
 use synapse_engine_policies::set::{PolicyRequest, SetError, set_and_wait};
 
-use super::Api;
 use super::conflicts::schema_and_name;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -23,16 +21,13 @@ pub(crate) struct SetPolicy {
 }
 
 /// Sets the conflict policy of a table, or the rule for its foreign keys, on all nodes.
-pub(crate) async fn set_policy(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<SetPolicy>, JsonRejection>,
-) -> Result<Json<PolicyChange>, Failure> {
-    let Json(SetPolicy {
+pub(crate) async fn set_policy(daemon: Arc<Daemon>, request: SetPolicy) -> Result<Json<PolicyChange>, Failure> {
+    let SetPolicy {
         table,
         policy,
         foreign_keys,
-    }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (schema, name) = schema_and_name(&api.daemon.shared, &table).await?;
+    } = request;
+    let (schema, name) = schema_and_name(&daemon.shared, &table).await?;
     let wanted = match (policy, foreign_keys) {
         (Some(policy), None) => PolicyRequest::Policy(policy),
         (None, Some(rule)) => PolicyRequest::ForeignKeys(rule),
@@ -40,7 +35,7 @@ pub(crate) async fn set_policy(
             return Err(Failure::usage("expected one of policy and foreign_keys"));
         }
     };
-    Ok(Json(set_and_wait(&api.daemon.shared, &schema, &name, wanted).await?))
+    Ok(Json(set_and_wait(&daemon.shared, &schema, &name, wanted).await?))
 }
 
 impl From<SetError> for Failure {

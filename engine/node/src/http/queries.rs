@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_compare::wait;
@@ -15,8 +13,8 @@ use synapse_engine_policies as policies;
 use synapse_engine_setup::{ReplicaIdentity, SCHEMA};
 use synapse_shard_tables::TableKind;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 use crate::status::{self, Status};
 
 /// How long `wait` waits by default.
@@ -24,13 +22,13 @@ const WAIT_DEFAULT_MS: u64 = 60_000;
 /// How long `wait` waits at most.
 const WAIT_MAX_MS: u64 = 24 * 3_600_000;
 
-pub(crate) async fn healthz(_: State<Arc<Api>>) -> &'static str {
+pub(crate) async fn healthz(_: Arc<Daemon>) -> &'static str {
     "alive\n"
 }
 
-pub(crate) async fn status(State(api): State<Arc<Api>>) -> Json<Status> {
-    let mut reports = api.reports.fresh(&api.daemon.shared).await;
-    let mut status = built(api).await;
+pub(crate) async fn status(daemon: Arc<Daemon>) -> Json<Status> {
+    let mut reports = daemon.reports.fresh(&daemon.shared).await;
+    let mut status = built(daemon).await;
     for peer in &mut status.peers {
         peer.problems = reports.remove(&peer.node).unwrap_or_default();
     }
@@ -38,12 +36,12 @@ pub(crate) async fn status(State(api): State<Arc<Api>>) -> Json<Status> {
 }
 
 /// Builds the status. This may read blocks of a journal, so it does not run on the threads that serve the links.
-pub(crate) async fn built(api: Arc<Api>) -> Status {
-    api.daemon.slot.refresh().await;
-    let turn = Arc::clone(&api.building).lock_owned().await;
+pub(crate) async fn built(daemon: Arc<Daemon>) -> Status {
+    daemon.slot.refresh().await;
+    let turn = Arc::clone(&daemon.building).lock_owned().await;
     let build = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        status::status(&api.daemon)
+        status::status(&daemon)
     });
     build
         .await
@@ -65,10 +63,10 @@ pub(crate) struct TableStatus {
     sharding: Option<TableKind>,
 }
 
-pub(crate) async fn tables(State(api): State<Arc<Api>>) -> Result<Json<Vec<TableStatus>>, Failure> {
-    let catalog = catalog(&api.daemon.shared).await?;
-    let rules = policies::foreign_keys::rules(&api.daemon.shared).await?;
-    let kinds = super::shards::kinds(&api).await?;
+pub(crate) async fn tables(daemon: Arc<Daemon>) -> Result<Json<Vec<TableStatus>>, Failure> {
+    let catalog = catalog(&daemon.shared).await?;
+    let rules = policies::foreign_keys::rules(&daemon.shared).await?;
+    let kinds = super::shards::kinds(&daemon).await?;
     let tables = catalog.tables.iter().filter(|table| table.schema != SCHEMA);
     let replicated = tables.map(|table| {
         let key = table.key().map_or_else(Vec::new, |key| key.columns.clone());
@@ -81,7 +79,7 @@ pub(crate) async fn tables(State(api): State<Arc<Api>>) -> Result<Json<Vec<Table
             }
             (false, ReplicaIdentity::Default | ReplicaIdentity::Full | ReplicaIdentity::Index) => None,
         };
-        let policy = (!key.is_empty()).then(|| policy_rows::in_force(&api.daemon.shared, &table.schema, &table.name));
+        let policy = (!key.is_empty()).then(|| policy_rows::in_force(&daemon.shared, &table.schema, &table.name));
         let rule = rules.get(&(table.schema.clone(), table.name.clone()));
         let table = format!("{}.{}", table.schema, table.name);
         TableStatus {
@@ -113,17 +111,13 @@ pub(crate) struct WaitQuery {
     timeout_ms: Option<u64>,
 }
 
-pub(crate) async fn wait(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<WaitQuery>, QueryRejection>,
-) -> Result<Json<wait::Waited>, Failure> {
-    let Query(query) = query.map_err(Failure::usage)?;
+pub(crate) async fn wait(daemon: Arc<Daemon>, query: WaitQuery) -> Result<Json<wait::Waited>, Failure> {
     let timeout_ms = query.timeout_ms.unwrap_or(WAIT_DEFAULT_MS);
     if timeout_ms > WAIT_MAX_MS {
         return Err(Failure::usage(format!("timeout_ms: expected at most {WAIT_MAX_MS}")));
     }
     Ok(Json(
-        wait::wait(&api.daemon.shared, Duration::from_millis(timeout_ms)).await,
+        wait::wait(&daemon.shared, Duration::from_millis(timeout_ms)).await,
     ))
 }
 
@@ -134,12 +128,11 @@ pub(crate) struct DiffQuery {
 }
 
 pub(crate) async fn schema_diff(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<DiffQuery>, QueryRejection>,
+    daemon: Arc<Daemon>,
+    DiffQuery { object }: DiffQuery,
 ) -> Result<Json<synapse_engine_schema::Diff>, Failure> {
-    let Query(DiffQuery { object }) = query.map_err(Failure::usage)?;
-    let mut diff = synapse_engine_schema::diff(&api.daemon.shared, &object).await?;
-    api.daemon.moves.compare_cells(&mut diff, &object).await;
+    let mut diff = synapse_engine_schema::diff(&daemon.shared, &object).await?;
+    daemon.moves.compare_cells(&mut diff, &object).await;
     if diff.equal && diff.objects == 0 {
         return Err(Failure::unknown(format!(
             "no node has an object with {object:?} in its name"

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_shard_endpoint::Endpoint;
 
-use super::Api;
+use crate::daemon::Daemon;
 use crate::status;
 
 #[derive(Serialize, JsonSchema)]
@@ -20,25 +19,25 @@ pub(super) struct Ready {
 
 type Answer = (StatusCode, Json<Ready>);
 
-pub(super) async fn readyz(State(api): State<Arc<Api>>) -> Answer {
-    unless(status::not_ready(&api.daemon))
+pub(super) async fn readyz(daemon: Arc<Daemon>) -> Answer {
+    unless(status::not_ready(&daemon))
 }
 
-pub(super) async fn writer_port(State(api): State<Arc<Api>>) -> Answer {
-    of_port(&api, Endpoint::why_no_writes)
+pub(super) async fn writer_port(daemon: Arc<Daemon>) -> Answer {
+    of_port(&daemon, Endpoint::why_no_writes)
 }
 
-pub(super) async fn reader_port(State(api): State<Arc<Api>>) -> Answer {
-    of_port(&api, Endpoint::why_no_reads)
+pub(super) async fn reader_port(daemon: Arc<Daemon>) -> Answer {
+    of_port(&daemon, Endpoint::why_no_reads)
 }
 
-pub(super) async fn writer(State(api): State<Arc<Api>>) -> Answer {
-    let is_writer = api.daemon.writer.is_writer();
+pub(super) async fn writer(daemon: Arc<Daemon>) -> Answer {
+    let is_writer = daemon.writer.is_writer();
     unless((!is_writer).then(|| "this node is not the writer".to_owned()))
 }
 
-fn of_port(api: &Api, why_not: fn(&Endpoint) -> Option<String>) -> Answer {
-    match api.daemon.endpoint.as_deref() {
+fn of_port(daemon: &Daemon, why_not: fn(&Endpoint) -> Option<String>) -> Answer {
+    match daemon.endpoint.as_deref() {
         Some(endpoint) => unless(why_not(endpoint)),
         None => unless(["this node has no endpoint".to_owned()]),
     }

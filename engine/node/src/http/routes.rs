@@ -14,15 +14,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::Api;
 use super::failure::{Body, Failure};
+use crate::daemon::Daemon;
 
 /// What is served under one path.
 pub(super) struct Route {
     pub(super) path: &'static str,
     /// Whether it changes something. Then it is a POST, and needs the token.
     pub(super) changes: bool,
-    pub(super) serves: MethodRouter<Arc<Api>>,
+    pub(super) serves: MethodRouter<Arc<Daemon>>,
     what: &'static str,
     /// Each with its type and what it means.
     parameters: Vec<(&'static str, &'static str, &'static str)>,
@@ -91,11 +91,11 @@ impl Answer for Response {
 /// A question without parameters.
 pub(super) fn get<H, F, A>(path: &'static str, what: &'static str, handler: H) -> Route
 where
-    H: Fn(State<Arc<Api>>) -> F + Clone + Send + Sync + 'static,
+    H: Fn(Arc<Daemon>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = A> + Send + 'static,
     A: Answer + 'static,
 {
-    let serves = routing::get(async move |state: State<Arc<Api>>| handler(state).await);
+    let serves = routing::get(async move |State(daemon)| handler(daemon).await);
     Route::new(path, false, what, serves, (A::describe, A::describe_others))
 }
 
@@ -111,28 +111,30 @@ pub(super) fn given<T: JsonSchema + Serialize + Clone + Send + Sync + 'static>(
 /// A question with parameters.
 pub(super) fn ask<H, Q, F, A>(path: &'static str, what: &'static str, handler: H) -> Route
 where
-    H: Fn(State<Arc<Api>>, Result<Query<Q>, QueryRejection>) -> F + Clone + Send + Sync + 'static,
+    H: Fn(Arc<Daemon>, Q) -> F + Clone + Send + Sync + 'static,
     Q: DeserializeOwned + Send + 'static,
     F: Future<Output = A> + Send + 'static,
     A: Answer + 'static,
 {
-    let serves = routing::get(
-        async move |state: State<Arc<Api>>, query: Result<Query<Q>, QueryRejection>| handler(state, query).await,
-    );
+    let serves = routing::get(async move |State(daemon), query: Result<Query<Q>, QueryRejection>| {
+        let Query(query) = query.map_err(Failure::usage)?;
+        Ok::<_, Failure>(handler(daemon, query).await)
+    });
     Route::new(path, false, what, serves, (A::describe, A::describe_others))
 }
 
 /// A change.
 pub(super) fn change<H, Q, F, A>(path: &'static str, what: &'static str, handler: H) -> Route
 where
-    H: Fn(State<Arc<Api>>, Result<Json<Q>, JsonRejection>) -> F + Clone + Send + Sync + 'static,
+    H: Fn(Arc<Daemon>, Q) -> F + Clone + Send + Sync + 'static,
     Q: DeserializeOwned + JsonSchema + Send + 'static,
     F: Future<Output = A> + Send + 'static,
     A: Answer + 'static,
 {
-    let serves = routing::post(
-        async move |state: State<Arc<Api>>, body: Result<Json<Q>, JsonRejection>| handler(state, body).await,
-    );
+    let serves = routing::post(async move |State(daemon), body: Result<Json<Q>, JsonRejection>| {
+        let Json(body) = body.map_err(|error| Failure::usage(error.body_text()))?;
+        Ok::<_, Failure>(handler(daemon, body).await)
+    });
     Route {
         takes: Some(as_json::<Q>),
         ..Route::new(path, true, what, serves, (A::describe, A::describe_others))
@@ -144,7 +146,7 @@ impl Route {
         path: &'static str,
         changes: bool,
         what: &'static str,
-        serves: MethodRouter<Arc<Api>>,
+        serves: MethodRouter<Arc<Daemon>>,
         (gives, fails): (Describe, Describe),
     ) -> Self {
         Route {

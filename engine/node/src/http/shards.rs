@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Query, State};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use synapse_engine_compare::wait::wait;
@@ -17,8 +15,8 @@ use synapse_shard_map::ShardSet;
 use synapse_shard_tables::{Kind, Location, Plan, Sizes, TableKind};
 use tokio_postgres::Client;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// The other nodes have fenced the tables already, so they only make triggers.
 const APPLY_MAX: Duration = Duration::from_secs(60);
@@ -39,29 +37,21 @@ pub(crate) struct KeyQuery {
     key: String,
 }
 
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Sizes>, Failure> {
-    let sizes = synapse_shard_tables::sizes(&connect(&api).await?).await;
+pub(crate) async fn list(daemon: Arc<Daemon>) -> Result<Json<Sizes>, Failure> {
+    let sizes = synapse_shard_tables::sizes(&connect(&daemon).await?).await;
     let mut sizes = sizes.map_err(refusal)?;
-    api.daemon
-        .moves
-        .complete(&mut sizes)
-        .await
-        .map_err(Failure::unreachable)?;
+    daemon.moves.complete(&mut sizes).await.map_err(Failure::unreachable)?;
     Ok(Json(sizes))
 }
 
-pub(crate) async fn of(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<KeyQuery>, QueryRejection>,
-) -> Result<Json<Vec<Location>>, Failure> {
-    let Query(KeyQuery { key }) = query.map_err(Failure::usage)?;
-    let mut found = synapse_shard_tables::locate(&connect(&api).await?, &key).await?;
+pub(crate) async fn of(daemon: Arc<Daemon>, KeyQuery { key }: KeyQuery) -> Result<Json<Vec<Location>>, Failure> {
+    let mut found = synapse_shard_tables::locate(&connect(&daemon).await?, &key).await?;
     if found.is_empty() {
         return Err(Failure::unknown(format!("no sharded table can have the key {key:?}"))
             .hint("`synapsectl table list` shows the shard keys"));
     }
     if found.iter().any(|it| it.cell.is_none()) {
-        for cell in api.daemon.moves.cells().await {
+        for cell in daemon.moves.cells().await {
             let shards: ShardSet = cell.shards.and_then(|it| it.parse().ok()).unwrap_or_default();
             let is_there = |it: &&mut Location| shards.iter().any(|shard| u16::from(shard.0) == it.shard);
             found
@@ -74,11 +64,10 @@ pub(crate) async fn of(
 }
 
 pub(crate) async fn set_kinds(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<SetKinds>, JsonRejection>,
+    daemon: Arc<Daemon>,
+    SetKinds { tables, confirm }: SetKinds,
 ) -> Result<Json<Plan>, Failure> {
-    let Json(SetKinds { tables, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (shared, client) = (&api.daemon.shared, connect(&api).await?);
+    let (shared, client) = (&daemon.shared, connect(&daemon).await?);
     if !shared.schema.replicates() && tables.iter().any(|it| it.kind != Kind::Unsharded) {
         return Err(Failure::refused("schema changes are not replicated here")
             .hint("sharding needs [schema] changes = \"replicate\""));
@@ -100,8 +89,8 @@ pub(crate) async fn set_kinds(
 }
 
 /// The kind of each sharded or reference table and partition, by `schema.table`.
-pub(super) async fn kinds(api: &Api) -> Result<BTreeMap<String, TableKind>, Error> {
-    let client = sql::connect(&api.daemon.shared, "shards").await?;
+pub(super) async fn kinds(daemon: &Daemon) -> Result<BTreeMap<String, TableKind>, Error> {
+    let client = sql::connect(&daemon.shared, "shards").await?;
     if client.query_opt(HAS_KINDS, &[]).await?.is_none() {
         return Ok(BTreeMap::new());
     }
@@ -113,8 +102,8 @@ pub(super) async fn kinds(api: &Api) -> Result<BTreeMap<String, TableKind>, Erro
     client.query(KINDS, &[]).await?.iter().map(read).collect()
 }
 
-async fn connect(api: &Api) -> Result<Client, Failure> {
-    let client = sql::connect(&api.daemon.shared, "shards").await?;
+async fn connect(daemon: &Daemon) -> Result<Client, Failure> {
+    let client = sql::connect(&daemon.shared, "shards").await?;
     match client.query_opt(HAS_KINDS, &[]).await.map_err(Error::from)? {
         Some(_) => Ok(client),
         None => Err(

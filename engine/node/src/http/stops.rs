@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::peer::Stop;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{NodeId, TxnId};
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// How long to wait for a skip. The skip goes on even if the asker is gone.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,8 +24,8 @@ pub(crate) struct Stopped {
 }
 
 /// Lists every transaction that blocks the applier here.
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Json<Vec<Stopped>> {
-    let peers = api.daemon.shared.peers();
+pub(crate) async fn list(daemon: Arc<Daemon>) -> Json<Vec<Stopped>> {
+    let peers = daemon.shared.peers();
     let stops = peers.iter().filter_map(|(from, peer)| {
         Some(Stopped {
             from: *from,
@@ -50,19 +48,15 @@ pub(crate) struct Retried {
 }
 
 /// Retries blocked transactions.
-pub(crate) async fn retry(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Retry>, JsonRejection>,
-) -> Result<Json<Retried>, Failure> {
-    let Json(Retry { from }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+pub(crate) async fn retry(daemon: Arc<Daemon>, Retry { from }: Retry) -> Result<Json<Retried>, Failure> {
     let mut retried = Vec::new();
-    for (node, peer) in api.daemon.shared.peers().iter_mut() {
+    for (node, peer) in daemon.shared.peers().iter_mut() {
         if from.is_none_or(|from| from == *node) && peer.stop.take().is_some() {
             retried.push(*node);
         }
     }
     // Blocked transactions are also retried automatically, so one may have been applied a moment before.
-    api.daemon.shared.wake_applier();
+    daemon.shared.wake_applier();
     Ok(Json(Retried { retried }))
 }
 
@@ -81,15 +75,11 @@ pub(crate) struct Skipped {
 }
 
 /// Skips a blocked transaction. It is recorded in `synapse.skipped` and never applied here.
-pub(crate) async fn skip(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Skip>, JsonRejection>,
-) -> Result<Json<Skipped>, Failure> {
-    let Json(skip) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let txn = chosen(&skip, stopped(&api.daemon.shared, skip.from))?;
-    api.daemon.shared.peers().entry(skip.from).or_default().skip = Some(txn);
-    api.daemon.shared.wake_applier();
-    let gone = tokio::time::timeout(SKIP_TIMEOUT, passed(&api.daemon.shared, txn)).await;
+pub(crate) async fn skip(daemon: Arc<Daemon>, skip: Skip) -> Result<Json<Skipped>, Failure> {
+    let txn = chosen(&skip, stopped(&daemon.shared, skip.from))?;
+    daemon.shared.peers().entry(skip.from).or_default().skip = Some(txn);
+    daemon.shared.wake_applier();
+    let gone = tokio::time::timeout(SKIP_TIMEOUT, passed(&daemon.shared, txn)).await;
     gone.map_err(|_| {
         Failure::timed_out(format!("{txn} is not skipped yet")).hint("`synapsectl apply list` shows when it is")
     })?;

@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 use crate::tokens::{PREFIX, SETTING, Scope, Token};
 
 /// The name of the token in `[api] token-file`.
@@ -66,10 +64,10 @@ pub(super) fn given(headers: &HeaderMap) -> &str {
 }
 
 /// The token file is read each time: a new token is in force as soon as it is written.
-pub(super) async fn caller(api: &Api, given: &str) -> Result<Caller, Failure> {
+pub(super) async fn caller(daemon: &Daemon, given: &str) -> Result<Caller, Failure> {
     if given.starts_with(PREFIX) {
-        catch_up(api).await;
-        let (name, token) = Token::find(&api.daemon.membership, given).ok_or_else(|| {
+        catch_up(daemon).await;
+        let (name, token) = Token::find(&daemon.membership, given).ok_or_else(|| {
             Failure::token("this token is revoked, or of another cluster")
                 .hint("`synapsectl token create` makes a new one")
         })?;
@@ -78,7 +76,7 @@ pub(super) async fn caller(api: &Api, given: &str) -> Result<Caller, Failure> {
             scope: token.scope,
         });
     }
-    let path = &api.daemon.shared.config.api.token_file;
+    let path = &daemon.shared.config.api.token_file;
     let file = tokio::fs::read_to_string(path).await;
     let expected = file.map_err(|error| Failure::token(format!("cannot read {}: {error}", path.display())))?;
     if !is_same(given, expected.trim()) {
@@ -91,29 +89,25 @@ pub(super) async fn caller(api: &Api, given: &str) -> Result<Caller, Failure> {
 }
 
 /// A token that another node has just created or revoked counts here at once.
-async fn catch_up(api: &Api) {
+async fn catch_up(daemon: &Daemon) {
     if !matches!(
-        timeout(CONFIRM_MAX, api.daemon.membership.setting(SETTING)).await,
+        timeout(CONFIRM_MAX, daemon.membership.setting(SETTING)).await,
         Ok(Ok(_))
     ) {
         tracing::debug!("no majority confirms the tokens");
     }
 }
 
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Json<Tokens> {
-    catch_up(&api).await;
-    let all = Token::all(&api.daemon.membership).into_iter();
+pub(crate) async fn list(daemon: Arc<Daemon>) -> Json<Tokens> {
+    catch_up(&daemon).await;
+    let all = Token::all(&daemon.membership).into_iter();
     let tokens = all.map(|(name, Token { scope, created, .. })| Listed { name, scope, created });
     Json(Tokens {
         tokens: tokens.collect(),
     })
 }
 
-pub(crate) async fn create(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Caller>, JsonRejection>,
-) -> Result<Json<Created>, Failure> {
-    let Json(Caller { name, scope }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+pub(crate) async fn create(daemon: Arc<Daemon>, Caller { name, scope }: Caller) -> Result<Json<Created>, Failure> {
     let is_plain = name
         .bytes()
         .all(|it| it.is_ascii_alphanumeric() || b"-_.@".contains(&it));
@@ -122,7 +116,7 @@ pub(crate) async fn create(
             "a token's name has 1 to 63 letters, digits, `-`, `_`, `.` or `@`, and is not `file`",
         ));
     }
-    let membership = &api.daemon.membership;
+    let membership = &daemon.membership;
     if Token::all(membership).len() >= TOKENS_MAX {
         return Err(Failure::refused(format!("there are {TOKENS_MAX} tokens")).hint("revoke some"));
     }
@@ -136,12 +130,8 @@ pub(crate) async fn create(
     }
 }
 
-pub(crate) async fn revoke(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Named>, JsonRejection>,
-) -> Result<Json<Named>, Failure> {
-    let Json(Named { name }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (membership, setting) = (&api.daemon.membership, format!("{SETTING}{name}"));
+pub(crate) async fn revoke(daemon: Arc<Daemon>, Named { name }: Named) -> Result<Json<Named>, Failure> {
+    let (membership, setting) = (&daemon.membership, format!("{SETTING}{name}"));
     if membership.setting(&setting).await.map_err(no_majority)?.is_none() {
         let hint = match name == FILE {
             true => "write a new token into [api] token-file on each node",

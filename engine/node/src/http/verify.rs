@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
@@ -22,8 +20,8 @@ use synapse_engine_identity::NodeId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// How an answer is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,20 +35,11 @@ enum Form {
 
 /// `?table=a&table=b` names the tables; without any, every table is compared. `&after=a` starts behind that table.
 /// `&follow=true` streams the answer as lines.
-pub(super) async fn verify(
-    State(api): State<Arc<Api>>,
-    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
-) -> Result<Response, Failure> {
-    let Query(query) = query.map_err(Failure::usage)?;
+pub(super) async fn verify(daemon: Arc<Daemon>, query: Vec<(String, String)>) -> Result<Response, Failure> {
     let (wanted, form) = read(query)?;
     let (tell, events) = Tell::channel();
-    let shared = Arc::clone(&api.daemon.shared);
-    let work: Work<bool> = Box::pin(async move {
-        tokio::select! {
-            () = shared.shutdown.cancelled() => Err(stopping()),
-            equal = verify::verify(&shared, &wanted, &tell) => Ok(equal?),
-        }
-    });
+    let work: Work<bool> =
+        Box::pin(async move { unless_stopped(&daemon, verify::verify(&daemon.shared, &wanted, &tell)).await });
     match form {
         Form::Followed => Ok(followed(work, events, |equal| json!({ "equal": equal }))),
         Form::Whole => {
@@ -87,11 +76,7 @@ pub(super) struct Answered {
 }
 
 /// Repairs rows that differ, or reports what it would do.
-pub(super) async fn repair(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<Asked>, JsonRejection>,
-) -> Result<Response, Failure> {
-    let Json(asked) = body.map_err(|error| Failure::usage(error.body_text()))?;
+pub(super) async fn repair(daemon: Arc<Daemon>, asked: Asked) -> Result<Response, Failure> {
     let by = match (asked.from, asked.by_policy) {
         (Some(node), false) => By::Node(node),
         (None, true) => By::Policy,
@@ -111,13 +96,8 @@ pub(super) async fn repair(
         },
     };
     let (tell, events) = Tell::channel();
-    let shared = Arc::clone(&api.daemon.shared);
-    let work: Work<Repaired> = Box::pin(async move {
-        tokio::select! {
-            () = shared.shutdown.cancelled() => Err(stopping()),
-            repaired = repair::repair(&shared, &wanted, &tell) => Ok(repaired?),
-        }
-    });
+    let work: Work<Repaired> =
+        Box::pin(async move { unless_stopped(&daemon, repair::repair(&daemon.shared, &wanted, &tell)).await });
     if asked.follow {
         return Ok(followed(work, events, |done| json!(done)));
     }
@@ -130,9 +110,15 @@ pub(super) async fn repair(
     Ok(Json(answered).into_response())
 }
 
-/// The answer if the daemon is stopped meanwhile. A comparison may take hours, and the daemon does not wait for it.
-fn stopping() -> Failure {
-    Failure::unreachable("the daemon is being stopped").hint("continue once it has started again")
+/// A comparison may take hours, and a daemon that is stopped does not wait for it.
+async fn unless_stopped<T, E: Into<Failure>>(
+    daemon: &Daemon,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    match daemon.shared.shutdown.run_until_cancelled(work).await {
+        Some(done) => done.map_err(Into::into),
+        None => Err(Failure::unreachable("the daemon is being stopped").hint("continue once it has started again")),
+    }
 }
 
 type Work<T> = BoxFuture<'static, Result<T, Failure>>;

@@ -4,22 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::NodeId;
 use synapse_engine_writer::{Move, Overview};
 
-use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
 
 /// New transactions wait during a move, and give up after 30 s unless `wait-timeout` is set.
 const TIMEOUT_MS_MAX: u64 = 20_000;
 const TIMEOUT_MS: u64 = 5_000;
 
-pub(crate) async fn show(State(api): State<Arc<Api>>) -> Json<Overview> {
-    Json(api.daemon.writer.overview().await)
+pub(crate) async fn show(daemon: Arc<Daemon>) -> Json<Overview> {
+    Json(daemon.writer.overview().await)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -39,12 +37,9 @@ pub(crate) struct Moved {
     writer: NodeId,
 }
 
-pub(crate) async fn move_to(
-    State(api): State<Arc<Api>>,
-    body: Result<Json<MoveRequest>, JsonRejection>,
-) -> Result<Json<Moved>, Failure> {
-    let Json(MoveRequest { to, timeout_ms, force }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    if let Some(node) = to.filter(|node| !api.daemon.shared.nodes().contains(node)) {
+pub(crate) async fn move_to(daemon: Arc<Daemon>, request: MoveRequest) -> Result<Json<Moved>, Failure> {
+    let MoveRequest { to, timeout_ms, force } = request;
+    if let Some(node) = to.filter(|node| !daemon.shared.nodes().contains(node)) {
         return Err(Failure::unknown(format!("{node} is no member")).hint("`synapsectl node list` shows the members"));
     }
     if timeout_ms > Some(TIMEOUT_MS_MAX) {
@@ -58,7 +53,7 @@ pub(crate) async fn move_to(
         force,
     };
     // A task of its own goes on when the client gives up. Otherwise the gate might stay closed.
-    let moved = tokio::spawn(async move { api.daemon.writer.move_writer(wanted).await }).await;
+    let moved = tokio::spawn(async move { daemon.writer.move_writer(wanted).await }).await;
     let moved = moved.expect("moving the writer does not panic");
     moved
         .map(|writer| Json(Moved { writer }))

@@ -10,7 +10,16 @@ fn labels_cannot_break_out_of_their_quotes() {
 #[test]
 fn a_family_is_described_before_its_samples() {
     let mut page = Page(String::new());
-    page.family("m", "gauge", "What it is");
-    page.sample("m", &[], 0.5);
+    page.single("m", "What it is", 0.5);
     assert_eq!(page.0, "# HELP m What it is\n# TYPE m gauge\nm 0.5\n");
+}
+
+#[test]
+fn a_total_is_a_counter() {
+    let mut page = Page(String::new());
+    page.labelled("m_total", "What", "of", [("a", 1)]);
+    assert_eq!(
+        page.0,
+        "# HELP m_total What\n# TYPE m_total counter\nm_total{of=\"a\"} 1\n"
+    );
 }
