@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use postgres_protocol::escape::escape_literal;
 use synapse_backup_catalog::target::{Moment, Target};
 use synapse_backup_restore::{Action, Duties, Options, shell};
+use synapse_engine_context::sql::has_table;
 use synapse_engine_node::restore_cells;
 use synapse_engine_setup::{Promoted, admin_script, role_script};
 use synapse_wal_client::{Dsn, Endpoint};
@@ -86,9 +87,7 @@ impl Recovery {
             std::fs::write(self.directory.join(UNFINISHED), self.mark()).context("cannot write into --pgdata")?;
         }
         let client = self.start(&wanted.admin).await?;
-        let is_node = "SELECT WHERE to_regclass('synapse.node') IS NOT NULL";
-        let is_saved = "SELECT WHERE to_regclass('synapse_restored.state') IS NOT NULL";
-        if client.query_opt(is_node, &[]).await?.is_some() && client.query_opt(is_saved, &[]).await?.is_none() {
+        if has_table(&client, "synapse.node").await? && !has_table(&client, "synapse_restored.state").await? {
             // The backup may be of an earlier release.
             let role = outline.as_ref().map_or(ROLE, |it| &it.role);
             synapse_engine_setup::roll_back_parts(&client).await?;

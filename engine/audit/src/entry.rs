@@ -1,6 +1,6 @@
 //! An entry, and its line.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
@@ -14,8 +14,9 @@ const NAME_CHARS_MAX: usize = 128;
 const DETAIL_BYTES_MAX: usize = 4096;
 
 /// How an act has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 #[schemars(rename = "Outcome2")]
 pub enum Outcome {
     /// Not yet. A later entry says how.
@@ -134,15 +135,12 @@ impl Entry {
     }
 }
 
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(json!(self).as_str().unwrap_or_default())
-    }
+fn hash(text: &str) -> String {
+    hex(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
-fn hash(text: &str) -> String {
-    let bytes = digest(&SHA256, text.as_bytes());
-    bytes.as_ref().iter().fold(String::new(), |mut hex, byte| {
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut hex, byte| {
         write!(hex, "{byte:02x}").expect("a string takes all");
         hex
     })

@@ -1,18 +1,13 @@
 //! How an endpoint vouches for its client's address. The address travels in a setting, which the client could change too.
 
-use std::fmt::Write;
-
 use ring::hmac::{HMAC_SHA256, Key, sign};
 
-/// A secret of a node and its endpoints.
-#[derive(Clone, Copy)]
-pub struct Seal(pub [u8; 32]);
+use crate::entry::hex;
 
-impl std::fmt::Debug for Seal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Seal").finish_non_exhaustive()
-    }
-}
+/// A secret of a node and its endpoints.
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("Seal {{ .. }}")]
+pub struct Seal(pub [u8; 32]);
 
 impl Seal {
     /// That of the node with this key. It tells nothing of the key.
@@ -25,10 +20,7 @@ impl Seal {
     #[must_use]
     pub fn stamp(&self, address: &str, process: u32) -> String {
         let digest = self.digest(&format!("{process} {address}"));
-        digest.iter().fold(format!("{address} "), |mut text, byte| {
-            write!(text, "{byte:02x}").expect("a string takes any text");
-            text
-        })
+        format!("{address} {}", hex(&digest))
     }
 
     /// The address of a stamp that was made with this seal.

@@ -2,7 +2,7 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use synapse_engine_identity::Hlc;
+use synapse_engine_identity::{Hlc, Incarnation};
 use synapse_engine_replication::Monotonic;
 use synapse_wal_types::PgTimestamp;
 
@@ -33,4 +33,9 @@ pub fn now() -> PgTimestamp {
 /// The wall clock's time as a hybrid time.
 pub fn now_hlc() -> Hlc {
     Hlc(now().0.max(0).cast_unsigned())
+}
+
+/// The incarnation that begins now: the seconds since 1970.
+pub fn now_incarnation() -> Incarnation {
+    Incarnation(u32::try_from(now().unix_micros() / 1_000_000).unwrap_or(u32::MAX))
 }

@@ -130,12 +130,21 @@ impl AskError {
     /// What an operator can do.
     pub const HINT: &str = "look at `synapsectl status` of that node";
 
+    /// [`AskError::Unreachable`].
+    pub fn unreachable(node: NodeId, why: impl ToString) -> Self {
+        let why = why.to_string();
+        AskError::Unreachable { node, why }
+    }
+
+    /// [`AskError::Failed`].
+    pub fn failed(node: NodeId, why: impl ToString) -> Self {
+        let why = why.to_string();
+        AskError::Failed { node, why }
+    }
+
     /// The error for a node whose answer does not fit the request.
     pub fn unexpected_answer(node: NodeId) -> Self {
-        AskError::Failed {
-            node,
-            why: "it sent an answer of the wrong kind".to_owned(),
-        }
+        AskError::failed(node, "it sent an answer of the wrong kind")
     }
 }
 

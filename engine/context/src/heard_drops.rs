@@ -1,14 +1,13 @@
 //! What origins have told this node about the tables and columns that they dropped. It is kept in a file, because a
 //! peer may need it when the origin is gone, and this node may have restarted by then.
 
-use std::fs::File;
-use std::io::{self, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::Origin;
 
 use crate::error::Error;
+use crate::files;
 use crate::messages::Dropped;
 
 const NAME: &str = "drops.json";
@@ -54,7 +53,7 @@ impl Entry {
 /// # Errors
 /// When the file cannot be read.
 pub fn recall(data_dir: &Path, origin: Origin, table: (&str, &str)) -> Result<Option<Heard>, Error> {
-    let entries = load(data_dir).map_err(failed("read", data_dir))?;
+    let entries = load(data_dir)?;
     let entry = entries.into_iter().find(|entry| entry.is_of(origin, table));
     Ok(entry.map(|entry| entry.heard))
 }
@@ -64,7 +63,7 @@ pub fn recall(data_dir: &Path, origin: Origin, table: (&str, &str)) -> Result<Op
 /// # Errors
 /// When the file cannot be read or written.
 pub fn keep(data_dir: &Path, origin: Origin, table: (&str, &str), heard: Heard) -> Result<(), Error> {
-    let mut entries = load(data_dir).map_err(failed("read", data_dir))?;
+    let mut entries = load(data_dir)?;
     let entry = Entry {
         origin,
         schema: table.0.to_owned(),
@@ -77,28 +76,12 @@ pub fn keep(data_dir: &Path, origin: Origin, table: (&str, &str), heard: Heard) 
     entries.retain(|entry| !entry.is_of(origin, table));
     entries.push(entry);
     entries.drain(..entries.len().saturating_sub(KEPT_MAX));
-    save(data_dir, &entries).map_err(failed("write", data_dir))
+    let bytes = serde_json::to_vec(&entries).expect("plain data");
+    files::replace(data_dir, NAME, 0o666, &bytes).map_err(Error::file("write", &data_dir.join(NAME)))
 }
 
-fn load(data_dir: &Path) -> io::Result<Vec<Entry>> {
-    match std::fs::read(data_dir.join(NAME)) {
-        Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
-}
-
-fn save(data_dir: &Path, entries: &[Entry]) -> io::Result<()> {
-    let target = data_dir.join(NAME);
-    let temporary = target.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&serde_json::to_vec(entries)?)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, &target)?;
-    File::open(data_dir)?.sync_all()
-}
-
-fn failed(action: &'static str, data_dir: &Path) -> impl FnOnce(io::Error) -> Error {
+fn load(data_dir: &Path) -> Result<Vec<Entry>, Error> {
     let path = data_dir.join(NAME);
-    move |source| Error::File { action, path, source }
+    let entries = files::read_json(&path).map_err(Error::file("read", &path))?;
+    Ok(entries.unwrap_or_default())
 }

@@ -31,9 +31,7 @@ impl CopiedTables {
             target: copies.target.clone(),
         }
     }
-}
 
-impl CopiedTables {
     /// Whether a transaction is older than the copy. The schema that the node began with has its changes.
     pub fn contain(&self, txn: synapse_engine_identity::TxnId) -> bool {
         self.tables.values().all(|context| context.covers(txn))

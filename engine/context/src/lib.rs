@@ -21,6 +21,7 @@ pub mod state;
 
 pub mod clock;
 pub mod endpoint_status;
+mod files;
 pub mod growth;
 mod lock_order;
 pub mod sql;

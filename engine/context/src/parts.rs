@@ -58,10 +58,9 @@ pub fn messages(mut piece: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> 
 
 /// A table that an earlier schema lacks has no rows.
 async fn rows_if_installed(client: &Client, table: &str, sql: &str) -> Result<Vec<Row>, Error> {
-    let found = "SELECT WHERE to_regclass($1) IS NOT NULL";
-    match client.query_typed(found, &[(&table, Type::TEXT)]).await?.is_empty() {
-        true => Ok(Vec::new()),
-        false => Ok(client.query_typed(sql, &[]).await?),
+    match sql::has_table(client, table).await? {
+        true => Ok(client.query_typed(sql, &[]).await?),
+        false => Ok(Vec::new()),
     }
 }
 

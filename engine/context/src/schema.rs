@@ -1,6 +1,5 @@
 //! What the parts of a daemon share about schema changes, and what nodes ask each other about them.
 
-use std::fmt;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -48,6 +47,8 @@ impl Mode {
 }
 
 /// The state of schema changes on this node.
+#[derive(derive_more::Debug)]
+#[debug("Schema {{ mode: {mode:?}, .. }}")]
 pub struct Schema {
     /// What `synapse.replay` knows the daemon by.
     pub key: [u8; 32],
@@ -112,22 +113,10 @@ impl Work {
     }
 }
 
-impl fmt::Debug for Schema {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Schema")
-            .field("mode", &self.mode)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Schema {
     pub(crate) fn open(data_dir: &Path) -> Result<Self, Error> {
         let path = data_dir.join("replay.key");
-        let key = read_or_make(data_dir, &path).map_err(|source| Error::File {
-            action: "read or create",
-            path,
-            source,
-        })?;
+        let key = read_or_make(data_dir, &path).map_err(Error::file("read or create", &path))?;
         Ok(Schema {
             key,
             mode: watch::Sender::default(),
@@ -209,18 +198,13 @@ pub struct Role {
 }
 
 /// The one transaction in the cluster that may change the schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{holder} {xid}")]
 pub struct Turn {
     /// Its node.
     pub holder: Origin,
     /// Its id there, as SQL has it.
     pub xid: i64,
-}
-
-impl fmt::Display for Turn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.holder, self.xid)
-    }
 }
 
 impl FromStr for Turn {

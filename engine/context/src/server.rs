@@ -31,9 +31,7 @@ impl Server {
             trouble: Mutex::default(),
         }
     }
-}
 
-impl Server {
     /// How far the daemon has come.
     pub fn phase(&self) -> Phase {
         self.phase.lock().expect(UNPOISONED).clone()

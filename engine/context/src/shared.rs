@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
 use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_journal::Journal;
 use synapse_engine_replication::{Members, PREFIX};
-use synapse_wal_types::SlotName;
+use synapse_engine_setup::Catalog;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::check::slot_name;
 use crate::config::Config;
 use crate::error::Error;
 use crate::joining::Joining;
@@ -82,56 +83,47 @@ pub struct Shared {
     changing_state: Mutex<()>,
 }
 
-/// The arguments of [`Shared::new`].
-#[derive(Debug)]
-#[expect(missing_docs, reason = "each becomes the field of that name")]
-pub struct Parts {
-    pub config: Config,
-    pub me: Origin,
-    pub slot: SlotName,
-    pub journal: Journal,
-    pub directory: TableCatalog,
-    pub numbers: Arc<Mutex<TableIds>>,
-    pub state: State,
-    pub shutdown: CancellationToken,
-}
-
 impl Shared {
     /// The state of a daemon that has just started.
     ///
     /// # Errors
-    /// When its log cannot be opened.
-    pub fn new(parts: Parts) -> Result<Self, Error> {
+    /// When its slot can have no name, or its log cannot be opened.
+    pub fn new(config: Config, state: State, journal: Journal, shutdown: CancellationToken) -> Result<Self, Error> {
+        let (me, numbers) = (state.origin(), Arc::<Mutex<TableIds>>::default());
+        let empty = Catalog {
+            tables: Vec::new(),
+            why_not_replicated: Vec::new(),
+        };
         Ok(Shared {
-            prefix: format!("{PREFIX}:{}", parts.state.marker_secret),
-            server: Server::new(parts.slot),
-            members: watch::Sender::new(Arc::new(Members::listed(parts.me, parts.config.cluster.join.len()))),
+            prefix: format!("{PREFIX}:{}", state.marker_secret),
+            server: Server::new(slot_name(&config)?),
+            members: watch::Sender::new(Arc::new(Members::listed(me, config.cluster.join.len()))),
             agreed: AtomicBool::new(false),
             drained: watch::Sender::default(),
             other_cells: watch::Sender::default(),
-            logs: Logs::new(parts.journal, parts.me)?,
+            logs: Logs::new(journal, me)?,
             stream: Stream::new(),
-            numbers: parts.numbers,
-            joining: Joining::new(&parts.state.join),
-            schema: Schema::open(&parts.config.node.data_dir)?,
+            joining: Joining::new(&state.join),
+            schema: Schema::open(&config.node.data_dir)?,
             fates: watch::Sender::new(Fates {
-                cell: parts.state.cell,
+                cell: state.cell,
                 ..Fates::default()
             }),
             counters: Counters::default(),
-            shutdown: parts.shutdown,
+            shutdown,
             applier_wakeup: watch::Sender::new(0),
             applier_awaited: watch::Sender::default(),
             peer_connected: watch::Sender::new(0),
             setting: tokio::sync::Mutex::default(),
             fencing: tokio::sync::Mutex::default(),
             answers: OnceLock::new(),
-            directory: RwLock::new(Arc::new(parts.directory)),
+            directory: RwLock::new(Arc::new(TableCatalog::new(empty, &numbers))),
             peers: Mutex::default(),
-            state: RwLock::new(Arc::new(parts.state)),
+            state: RwLock::new(Arc::new(state)),
             changing_state: Mutex::default(),
-            config: parts.config,
-            me: parts.me,
+            numbers,
+            config,
+            me,
         })
     }
 
@@ -170,6 +162,11 @@ impl Shared {
     /// What this node knows of each peer. Hold the lock for a moment only.
     pub fn peers(&self) -> Ordered<MutexGuard<'_, BTreeMap<NodeId, Peer>>> {
         Ordered::take(Level::Peers, || self.peers.lock().expect(UNPOISONED))
+    }
+
+    /// Whether the link is up over which the blocks of `node` come.
+    pub fn is_linked(&self, node: NodeId) -> bool {
+        self.peers().get(&node).is_some_and(|peer| peer.link.is_some())
     }
 
     /// This node's cell.
@@ -270,11 +267,7 @@ impl Shared {
         let mut changed = State::clone(&self.state());
         change(&mut changed);
         let dir = &self.config.node.data_dir;
-        changed.save(dir).map_err(|source| Error::File {
-            action: "write node.json in",
-            path: dir.clone(),
-            source,
-        })?;
+        changed.save(dir).map_err(Error::file("write node.json in", dir))?;
         self.joining.entered(&changed.join);
         *self.state.write().expect(UNPOISONED) = Arc::new(changed);
         Ok(())

@@ -7,6 +7,7 @@ use synapse_wal_client::Dsn;
 pub use synapse_wal_sql::{Server, Tls};
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::shared::Shared;
@@ -31,6 +32,12 @@ pub fn options(application: &str, synchronous_commit: SynchronousCommit) -> Opti
 /// Connects an ordinary session whose commits are flushed.
 pub fn connect<'a>(shared: &'a Shared, application: &'a str) -> BoxFuture<'a, Result<Client, Error>> {
     Box::pin(async move { open(&shared.config.postgres.dsn, application).await })
+}
+
+/// Whether a table exists. The schema of an earlier version lacks some.
+pub async fn has_table(client: &Client, table: &str) -> Result<bool, tokio_postgres::Error> {
+    let sql = "SELECT WHERE to_regclass($1) IS NOT NULL";
+    Ok(!client.query_typed(sql, &[(&table, Type::TEXT)]).await?.is_empty())
 }
 
 /// For a transaction that writes [`WITHOUT_TRIGGERS`]: a move waits for it. It fails while shards leave the cell.

@@ -1,11 +1,8 @@
 //! What a node remembers outside of its journal and its database: `node.json`.
 
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::io;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, Incarnation, NodeId, Origin, VersionVector};
@@ -14,6 +11,7 @@ use synapse_wal_types::Lsn;
 use crate::config::Config;
 use crate::error::Error;
 use crate::provisional::{OwnTerm, Voided};
+use crate::{clock, files};
 
 /// `node.json` in the data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,14 +135,7 @@ impl State {
     /// When the directory belongs to another node, or cannot be read or written.
     pub fn load_or_begin(config: &Config) -> Result<State, Error> {
         let dir = &config.node.data_dir;
-        let file = |action| {
-            move |source| Error::File {
-                action,
-                path: dir.clone(),
-                source,
-            }
-        };
-        if let Some(state) = State::load(dir).map_err(file("read node.json in"))? {
+        if let Some(state) = State::load(dir).map_err(Error::file("read node.json in", dir))? {
             if state.node != config.node.name || state.cluster != config.cluster.name.to_string() {
                 return Err(Error::Refused(format!(
                     "{} belongs to node {} of cluster {}; hint: [node] data-dir names another node's directory",
@@ -170,15 +161,11 @@ impl State {
                 dir.display()
             )));
         }
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
         let state = State {
             cluster: config.cluster.name.to_string(),
             node: config.node.name,
             cell: config.node.cell,
-            incarnation: Incarnation(u32::try_from(now).unwrap_or(u32::MAX)),
+            incarnation: clock::now_incarnation(),
             marker_secret: format!("{:032x}", rand::random::<u128>()),
             ordinal: ordinal(config),
             set_up: false,
@@ -189,39 +176,28 @@ impl State {
             term: None,
             voided: Vec::new(),
         };
-        state.save(dir).map_err(file("write node.json in"))?;
+        state.save(dir).map_err(Error::file("write node.json in", dir))?;
         Ok(state)
     }
 
     /// Reads the state. Returns `None` if this node has never been set up.
     pub fn load(data_dir: &Path) -> io::Result<Option<Self>> {
-        match std::fs::read(path(data_dir)) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+        files::read_json(&data_dir.join(NAME))
+    }
+
+    /// This node in its present incarnation.
+    pub const fn origin(&self) -> Origin {
+        Origin {
+            node: self.node,
+            incarnation: self.incarnation,
         }
     }
 
     /// Replaces the file atomically and durably.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let target = path(data_dir);
-        let temporary = target.with_extension("tmp");
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        serde_json::to_writer_pretty(&mut file, self)?;
-        file.write_all(b"\n")?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, &target)?;
-        File::open(data_dir)?.sync_all()
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        files::replace(data_dir, NAME, 0o600, text.as_bytes())
     }
-}
-
-fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join(NAME)
 }
 
 /// The place of this node's address in the sorted list of all addresses. As a rule every node arrives at the same

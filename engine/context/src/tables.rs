@@ -64,9 +64,7 @@ impl TableIds {
         }
         self.renamed = renamed;
     }
-}
 
-impl TableIds {
     /// Schema and name of a table.
     pub fn name_of(&self, id: TableId) -> Option<(String, String)> {
         let found = self.tables.iter().find(|(_, (number, _))| *number == id);

@@ -16,7 +16,7 @@ use synapse_engine_context::server::Phase;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_context::state::{Copies, Join};
-use synapse_engine_context::tables;
+use synapse_engine_context::tables::{self, exclusions};
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_membership::Membership;
@@ -26,7 +26,6 @@ use synapse_wal_types::ErrorClass;
 use crate::copy::{self, Schema};
 use decide::{Decision, decide};
 pub use empty::count_rows;
-pub(crate) use empty::exclusions;
 use empty::{Rows, rows};
 pub use finish_join::finish_join;
 pub use replace::{allow_writes, clear, refuse_writes, replace};
@@ -104,7 +103,7 @@ async fn step(shared: &Arc<Shared>, membership: &Membership) -> Result<Step, Err
         Join::Replacing { .. } => Err(Error::Refused("the rows to be replaced were not deleted".to_owned())),
         Join::New { from, .. } => begin(shared, membership, from).await,
         Join::Copying { from, .. } => {
-            let linked = shared.peers().get(&from).is_some_and(|peer| peer.link.is_some());
+            let linked = shared.is_linked(from);
             if let Some(why) = membership.enter().await {
                 return Ok(Step::Waits(why));
             }
@@ -139,9 +138,11 @@ fn failed(shared: &Shared, error: &Error) {
 async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<NodeId>) -> Result<Step, Error> {
     let empty = look(shared).await?;
     // The configuration may name nodes that are gone. Once others have agreed on the members, these are waited for.
-    let waits = unanswered(shared);
-    if waits.is_some() && !shared.members_are_agreed() && !membership.is_begun_elsewhere().await {
-        return Ok(waits.map_or(Step::Again, Step::Waits));
+    if let Some(why) = unanswered(shared)
+        && !shared.members_are_agreed()
+        && !membership.is_begun_elsewhere().await
+    {
+        return Ok(Step::Waits(why));
     }
     if !shared.members_are_agreed() {
         membership.require_locale_of_cell().await?;
@@ -209,33 +210,18 @@ fn both_hold(me: NodeId, other: NodeId) -> Error {
 /// Names the members that have not answered, or the configured peers as long as the members are not agreed.
 fn unanswered(shared: &Shared) -> Option<String> {
     let (members, peers) = (shared.members(), shared.peers());
-    if shared.members_are_agreed() {
-        let is_linked = |node: &NodeId| peers.get(node).is_some_and(|peer| peer.link.is_some());
-        let others = members
-            .iter()
-            .map(|(node, _)| node)
-            .filter(|node| *node != shared.me.node);
-        let missing: Vec<String> = others
-            .filter(|node| !is_linked(node))
-            .map(|node| node.to_string())
-            .collect();
-        return (!missing.is_empty()).then(|| format!("waits for {} to answer before it joins", missing.join(", ")));
-    }
-    let linked = |address: &str| {
-        let peer = members.at(address).and_then(|node| peers.get(&node));
-        peer.is_some_and(|peer| peer.link.is_some())
+    let is_linked = |node: NodeId| peers.get(&node).is_some_and(|peer| peer.link.is_some());
+    let missing: Vec<String> = if shared.members_are_agreed() {
+        let nodes = members.iter().map(|(node, _)| node);
+        let silent = nodes.filter(|node| *node != shared.me.node && !is_linked(*node));
+        silent.map(|node| node.to_string()).collect()
+    } else {
+        let if_silent = |address: &String| match members.at(address) {
+            Some(node) => (!is_linked(node)).then(|| format!("{node} ({address})")),
+            None => Some(address.clone()),
+        };
+        shared.config.cluster.join.iter().filter_map(if_silent).collect()
     };
-    let missing: Vec<String> = shared
-        .config
-        .cluster
-        .join
-        .iter()
-        .filter(|address| !linked(address))
-        .map(|address| match members.at(address) {
-            Some(node) => format!("{node} ({address})"),
-            None => address.clone(),
-        })
-        .collect();
     (!missing.is_empty()).then(|| format!("waits for {} to answer before it joins", missing.join(", ")))
 }
 

@@ -70,5 +70,5 @@ fn is_linked(shared: &Shared, post: &Post, node: NodeId) -> bool {
     if shared.other_cells.borrow().contains_key(&node) {
         return post.linked().iter().any(|linked| linked.node == node);
     }
-    shared.peers().get(&node).is_some_and(|peer| peer.link.is_some())
+    shared.is_linked(node)
 }

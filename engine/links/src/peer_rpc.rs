@@ -39,10 +39,7 @@ pub fn ask(shared: &Arc<Shared>, node: NodeId, request: Request) -> BoxFuture<'_
 
 async fn put(shared: &Arc<Shared>, node: NodeId, request: Request) -> Result<Asked, AskError> {
     if node == shared.me.node {
-        let answers = shared.answers().map_err(|error| AskError::Unreachable {
-            node,
-            why: error.to_string(),
-        })?;
+        let answers = shared.answers().map_err(|error| AskError::unreachable(node, error))?;
         let (sender, parts) = mpsc::channel(PARTS_AHEAD);
         let work = tokio::spawn(async move { answers.answer(request, &sender).await });
         return Ok(Asked {
@@ -54,20 +51,14 @@ async fn put(shared: &Arc<Shared>, node: NodeId, request: Request) -> Result<Ask
         });
     }
     let link = shared.peers().get(&node).and_then(|peer| peer.link.clone());
-    let link = link.ok_or_else(|| AskError::Unreachable {
-        node,
-        why: "there is no link to it".to_owned(),
-    })?;
+    let link = link.ok_or_else(|| AskError::unreachable(node, "there is no link to it"))?;
     ask_over(&link, node, &request).await
 }
 
 /// Sends a request over a link to `node` that the caller has.
 pub async fn ask_over(link: &Receiver, node: NodeId, request: &Request) -> Result<Asked, AskError> {
     let stream = link.request(messages::encode(request)).await;
-    let stream = stream.map_err(|error| AskError::Unreachable {
-        node,
-        why: error.to_string(),
-    })?;
+    let stream = stream.map_err(|error| AskError::unreachable(node, error))?;
     Ok(Asked {
         node,
         way: Way::Link(stream),
@@ -77,14 +68,8 @@ pub async fn ask_over(link: &Receiver, node: NodeId, request: &Request) -> Resul
 /// Sends a request whose answer has one part.
 pub fn ask_one<'a>(shared: &'a Arc<Shared>, node: NodeId, request: Request) -> BoxFuture<'a, Result<Answer, AskError>> {
     Box::pin(async move {
-        let mut asked = ask(shared, node, request).await?;
-        match asked.next().await? {
-            Some(answer) => Ok(answer),
-            None => Err(AskError::Failed {
-                node,
-                why: "it gave an empty answer".to_owned(),
-            }),
-        }
+        let answer = ask(shared, node, request).await?.next().await?;
+        answer.ok_or_else(|| AskError::failed(node, "it gave an empty answer"))
     })
 }
 
@@ -99,25 +84,16 @@ impl Asked {
                 }
                 let Some(work) = work.take() else { return Ok(None) };
                 let ended = work.await.expect("answering oneself does not panic and is not aborted");
-                ended.map(|()| None).map_err(|error| AskError::Failed {
-                    node,
-                    why: error.to_string(),
-                })
+                ended.map(|()| None).map_err(|error| AskError::failed(node, error))
             }
             Way::Link(stream) => match stream.next().await {
                 Ok(Some(bytes)) => match messages::decode(&bytes) {
                     Ok(answer) => Ok(Some(answer)),
-                    Err(error) => Err(AskError::Failed {
-                        node,
-                        why: format!("its answer cannot be read: {error}"),
-                    }),
+                    Err(error) => Err(AskError::failed(node, format!("its answer cannot be read: {error}"))),
                 },
                 Ok(None) => Ok(None),
                 Err(synapse_engine_transport::Error::RequestFailed(why)) => Err(AskError::Failed { node, why }),
-                Err(error) => Err(AskError::Unreachable {
-                    node,
-                    why: error.to_string(),
-                }),
+                Err(error) => Err(AskError::unreachable(node, error)),
             },
         }
     }

@@ -4,7 +4,6 @@
 //! protocol version 1 do not read them. One of the two links is enough.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
@@ -77,6 +76,14 @@ impl Way {
     }
 }
 
+/// The node at the other end of a link.
+pub(crate) fn origin_of(peer: &Hello) -> Origin {
+    Origin {
+        node: peer.node,
+        incarnation: peer.incarnation,
+    }
+}
+
 /// A part of a message.
 #[derive(Debug, Serialize, Deserialize)]
 struct Note<'a> {
@@ -102,18 +109,14 @@ struct Asker {
 }
 
 /// The messages of one node.
+#[derive(derive_more::Debug)]
+#[debug("Post {{ ways: {ways:?}, .. }}")]
 pub struct Post {
     addressee: Weak<dyn Addressee>,
     ways: Mutex<BTreeMap<Origin, Vec<(u64, Way)>>>,
     waiting: Mutex<HashMap<u64, Asker>>,
     numbers: AtomicU64,
     applicants: Semaphore,
-}
-
-impl fmt::Debug for Post {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Post").field("ways", &self.ways).finish_non_exhaustive()
-    }
 }
 
 impl Post {
@@ -145,10 +148,7 @@ impl Post {
         PROTOCOLS
             .common(peer.protocols)
             .filter(|version| *version >= PROTOCOL)?;
-        let peer = Origin {
-            node: peer.node,
-            incarnation: peer.incarnation,
-        };
+        let peer = origin_of(peer);
         let number = self.next_number();
         self.ways().entry(peer).or_default().push((number, way.clone()));
         Some(Linked {

@@ -16,7 +16,7 @@ use synapse_engine_journal::{BlockHeader, EncodedBlock, Log};
 use synapse_engine_transport::{Backoff, Endpoint, ErrorClass, FromSender, OutgoingLink, Receiver, Refusal};
 use synapse_wal_types::Lsn;
 
-use crate::post::{Linked, Post, Way};
+use crate::post::{Linked, Post, Way, origin_of};
 
 /// A peer that has been silent for so long counts as gone. Its transactions are then requested from other peers.
 const SILENT: Duration = Duration::from_secs(3);
@@ -72,10 +72,7 @@ async fn once(
     backoff: &mut Backoff,
 ) -> Result<(), Error> {
     let link = endpoint.dial(address).await?;
-    let origin = Origin {
-        node: link.peer.node,
-        incarnation: link.peer.incarnation,
-    };
+    let origin = origin_of(&link.peer);
     let messages = post.link(&link.peer, Way::Dialled(link.receiver.clone()));
     if link.peer.cell != shared.cell() {
         backoff.reset();
@@ -117,8 +114,7 @@ async fn once(
 
 /// Waits until the link to a node ends that another of its addresses has led to.
 async fn other_link_ends(shared: &Shared, origin: Origin) -> Result<(), Error> {
-    let is_linked = || shared.peers().get(&origin.node).is_some_and(|peer| peer.link.is_some());
-    while is_linked() {
+    while shared.is_linked(origin.node) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -20,7 +20,7 @@ use synapse_wal_types::Lsn;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::post::{Post, Way};
+use crate::post::{Post, Way, origin_of};
 use crate::{past, peer_rpc};
 
 /// The longest time between two heartbeats to a peer. What the peer knows of stability, clocks, lag and pauses may be
@@ -93,10 +93,7 @@ async fn talk(post: Arc<Post>, mut link: IncomingLink) {
 /// Serves one peer's link.
 async fn serve(shared: Arc<Shared>, post: Arc<Post>, link: IncomingLink) {
     let peer = link.peer.node;
-    let origin = Origin {
-        node: peer,
-        incarnation: link.peer.incarnation,
-    };
+    let origin = origin_of(&link.peer);
     let mut messages = post.link(&link.peer, Way::Accepted(link.sender.clone()));
     shared.meet(origin, None);
     shared.peer_connected.send_modify(|n| *n += 1);
@@ -151,31 +148,22 @@ async fn serve(shared: Arc<Shared>, post: Arc<Post>, link: IncomingLink) {
 /// Ships one origin's blocks as they are appended to its log.
 async fn ship(shared: Arc<Shared>, sender: Sender, peer: NodeId, wanted: Subscribe, stop: CancellationToken) {
     let origin = wanted.origin;
-    tokio::select! {
-        () = stop.cancelled() => {}
-        done = blocks(&shared, &sender, peer, wanted) => {
-            if let Err(error) = done {
-                tracing::warn!(%peer, %origin, %error, "stopped shipping");
-            }
-        }
+    if let Some(Err(error)) = stop.run_until_cancelled(blocks(&shared, &sender, peer, wanted)).await {
+        tracing::warn!(%peer, %origin, %error, "stopped shipping");
     }
 }
 
 async fn blocks(shared: &Arc<Shared>, sender: &Sender, peer: NodeId, wanted: Subscribe) -> Result<(), Error> {
     let log = shared.logs.journal.log(wanted.origin)?;
-    if wanted.origin == shared.me {
+    let own = wanted.origin == shared.me;
+    if own {
         past::check(shared, &log, peer, wanted.after).await?;
     }
     // A peer that has none of our transactions begins where our stream began, if the log still holds all of it.
-    let begin = if wanted.origin == shared.me {
-        shared.state().start
-    } else {
-        Lsn::ZERO
-    };
+    let begin = if own { shared.state().start } else { Lsn::ZERO };
     let mut reader = log.read_after(wanted.after.max(begin))?;
     let mut grown = shared.logs.growth.of(wanted.origin);
     let mut applier_wakeup = shared.applier_wakeup.subscribe();
-    let own = wanted.origin == shared.me;
     let mut shippable = shared.logs.shippable.subscribe();
     let mut durable = shared.logs.durable.subscribe();
     loop {

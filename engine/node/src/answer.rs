@@ -10,8 +10,9 @@ mod hold;
 mod schema;
 mod texts;
 
+use std::str::FromStr;
+
 use futures_util::future::BoxFuture;
-use synapse_engine_apply::orphans::{InvalidRule, Rule};
 use synapse_engine_compare::repair;
 use synapse_engine_compare::verify;
 use synapse_engine_context::captured;
@@ -22,14 +23,13 @@ use synapse_engine_context::sql;
 use synapse_engine_context::tables::{catalog, refresh};
 use synapse_engine_join as join;
 use synapse_engine_policies as policies;
-use synapse_engine_replication::{InvalidPolicy, Policy};
-use synapse_engine_setup::Catalog;
+use synapse_engine_setup::{Column, Table};
 use synapse_engine_statements::DisplacedTable;
 use tokio::sync::mpsc;
 
 use crate::daemon::Daemon;
 pub(crate) use copies::OpenCopy;
-pub(crate) use hold::{hold, resume};
+use hold::{hold, resume};
 
 impl Answers for Daemon {
     fn answer<'a>(&'a self, request: Request, parts: &'a mpsc::Sender<Answer>) -> BoxFuture<'a, Result<(), Error>> {
@@ -58,7 +58,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::CopySchema => return schema::dump(shared, parts).await,
         Request::SchemaHistory => return schema::history(shared, parts).await,
         Request::FilledViews => Answer::Views(schema::filled_views(shared).await?),
-        Request::Tables => Answer::Tables(shapes(&catalog(shared).await?)),
+        Request::Tables => tables(shared).await?,
         Request::Digest { part, buckets } => return verify::read::digests(shared, &part, buckets, parts).await,
         Request::Keys { part, buckets, wanted } => {
             return verify::read::keys(shared, &part, buckets, &wanted, parts).await;
@@ -79,7 +79,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
             Answer::Problems(policies::foreign_keys::problems(shared, &schema, &table).await?)
         }
         Request::SetForeignKeys { schema, table, rule } => {
-            let rule = read_rule(&rule)?;
+            let rule = read(&rule)?;
             policies::agree::given(Box::pin(policies::foreign_keys::give(shared, &schema, &table, rule)).await)
         }
         Request::Drops { schema, table } => Answer::Drops(drops::drops(shared, &schema, &table).await?),
@@ -109,6 +109,12 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
     Ok(())
 }
 
+async fn tables(shared: &Shared) -> Result<Answer, Error> {
+    let tables = catalog(shared).await?.tables;
+    let shapes = tables.iter().map(|table| shape(table, |_| true));
+    Ok(Answer::Tables(shapes.collect()))
+}
+
 async fn tables_to_copy(daemon: &Daemon) -> Result<Answer, Error> {
     refresh(&daemon.shared, &mut sql::connect(&daemon.shared, "tables").await?).await?;
     Ok(Answer::Tables(copies::to_copy(daemon)))
@@ -119,23 +125,18 @@ async fn position(shared: &Shared) -> Result<Answer, Error> {
     Ok(Answer::Position { origin: shared.me, lsn })
 }
 
-fn read(policy: &str) -> Result<Policy, Error> {
-    policy
-        .parse()
-        .map_err(|error: InvalidPolicy| Error::Refused(error.to_string()))
+/// Reads a policy, or a rule for foreign keys.
+fn read<T: FromStr<Err: ToString>>(text: &str) -> Result<T, Error> {
+    text.parse().map_err(|error: T::Err| Error::Refused(error.to_string()))
 }
 
-fn read_rule(rule: &str) -> Result<Rule, Error> {
-    rule.parse()
-        .map_err(|error: InvalidRule| Error::Refused(error.to_string()))
-}
-
-fn shapes(catalog: &Catalog) -> Vec<TableShape> {
-    let shape = |table: &synapse_engine_setup::Table| TableShape {
+/// The shape of a table, with the columns that are wanted.
+fn shape(table: &Table, is_wanted: fn(&Column) -> bool) -> TableShape {
+    let columns = table.columns.iter().filter(|column| is_wanted(column));
+    TableShape {
         schema: table.schema.clone(),
         table: table.name.clone(),
-        columns: table.columns.iter().map(|column| column.name.clone()).collect(),
+        columns: columns.map(|column| column.name.clone()).collect(),
         key: table.key().map_or_else(Vec::new, |key| key.columns.clone()),
-    };
-    catalog.tables.iter().map(shape).collect()
+    }
 }

@@ -72,6 +72,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) {
         "daemon.start",
         json!({ "version": env!("CARGO_PKG_VERSION") }),
     ));
+    // These fail while the server, a majority or the disk is away, and `status` has its own words for each.
     let work = async {
         tokio::join!(
             events::watch(&daemon),

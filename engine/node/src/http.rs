@@ -59,11 +59,7 @@ pub(crate) async fn run(
     let monitoring = OptionFuture::from(monitoring.map(|listener| monitoring::serve(Arc::clone(&daemon), listener)));
     let monitoring = shared.shutdown.run_until_cancelled(monitoring);
     let (served, ..) = tokio::join!(serving, monitoring, daemon.slot.run(shared));
-    served.map_err(|source| Error::File {
-        action: "serve HTTP for",
-        path: shared.config.node.data_dir.clone(),
-        source,
-    })
+    served.map_err(Error::file("serve HTTP for", &shared.config.node.data_dir))
 }
 
 fn router(daemon: Arc<Daemon>) -> Router {

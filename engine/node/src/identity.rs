@@ -5,12 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use synapse_engine_context::config::Config;
+use synapse_engine_context::config::{Config, TlsSection};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::outline::{Database, Outline};
 use synapse_engine_context::sql;
 use synapse_engine_context::state::State;
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::NodeId;
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
 use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
@@ -33,20 +33,25 @@ fn name(config: &Config) -> PeerName {
 /// Reads this node's certificate, and checks that it is of this node. If the configuration names no peers, those are added
 /// that the node has got with its certificate.
 pub(crate) fn load(config: &mut Config) -> Result<Keys, Error> {
-    let (issued, tls) = (issued(config), config.tls.clone());
+    let issued = issued(config);
     if config.cluster.join.is_empty() {
         let own = own_address(config);
         config.cluster.join = issued.peers()?;
         // A node that takes the place of a lost one may have its address.
         config.cluster.join.retain(|peer| Some(peer) != own.as_ref());
     }
+    load_keys(config.tls.clone(), issued, &name(config))
+}
+
+/// Those of `[tls]`, or else the issued ones. They have to be of `name`.
+pub(crate) fn load_keys(tls: Option<TlsSection>, issued: Issued, name: &PeerName) -> Result<Keys, Error> {
     let files = tls.map(|tls| TlsFiles {
         ca: tls.ca,
         certificate: tls.certificate,
         key: tls.key,
     });
     let keys = Keys::load(files, issued)?;
-    keys.speak_for(&name(config))?;
+    keys.speak_for(name)?;
     Ok(keys)
 }
 
@@ -111,10 +116,7 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
     refuse_collation(config, token).await?;
     let state = State::load_or_begin(config)?;
     let newcomer = Newcomer {
-        node: Origin {
-            node: state.node,
-            incarnation: state.incarnation,
-        },
+        node: state.origin(),
         places: config.replication.max_nodes,
     };
     let fetched = fetch_certificate(token, newcomer, &issued(config), MEMBER_TIMEOUT).await;
@@ -176,9 +178,5 @@ fn refuse_known(config: &Config) -> Result<(), Error> {
             path.display()
         )));
     }
-    std::fs::create_dir_all(dir).map_err(|source| Error::File {
-        action: "create",
-        path: dir.to_owned(),
-        source,
-    })
+    std::fs::create_dir_all(dir).map_err(Error::file("create", dir))
 }

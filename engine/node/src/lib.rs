@@ -53,11 +53,8 @@ pub use nameplate::{Nameplate, folder_of};
 pub use run::run;
 pub use standalone::run_endpoint;
 pub use synapse_engine_context::check::{Checked, check};
+pub use synapse_engine_context::config::Config;
 pub use synapse_engine_context::config::endpoint::Standalone;
-pub use synapse_engine_context::config::{
-    ApiSection, ArchiveSection, Bytes, ClusterSection, Config, ConfigError, ConflictsSection, NodeSection,
-    PostgresSection, ReplicationSection, TlsSection,
-};
 pub use synapse_engine_context::error::Error;
 pub use synapse_engine_membership::JoinToken;
 pub use synapse_engine_policies::PolicyChange;

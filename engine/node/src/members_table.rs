@@ -64,11 +64,7 @@ async fn write(daemon: &Daemon, view: &View) -> Result<(), Error> {
     let members = serde_json::Value::from_iter(members.chain(left)).to_string();
     let client = sql::connect(&daemon.shared, "members").await?;
     // After an upgrade an administrator may run the script of this version later. `status` asks for it.
-    while client
-        .query_one("SELECT to_regclass('synapse.members') IS NULL", &[])
-        .await?
-        .try_get(0)?
-    {
+    while !sql::has_table(&client, "synapse.members").await? {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     client.execute(WRITE, &[&members]).await?;

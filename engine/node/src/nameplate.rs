@@ -1,10 +1,11 @@
 //! What a node leaves beside its archive, so that a cluster comes back from the archives alone (decision 35).
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synapse_backup_store::{Error as StoreError, Store};
+use synapse_engine_context::clock::now;
 use synapse_engine_context::config::ArchiveSection;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::outline::Outline;
@@ -69,11 +70,6 @@ impl Nameplate {
     }
 }
 
-fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
-}
-
 /// Writes it at each start, and whenever this node has become the writer.
 pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     let Some(section) = &daemon.shared.config.archive else {
@@ -84,7 +80,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
         let mut failures = Failures::to("note this node beside its archive");
         loop {
             let is_writer = daemon.writer.is_writer();
-            terms.extend((is_writer && !was_writer).then(now));
+            terms.extend((is_writer && !was_writer).then(|| now().unix_micros()));
             was_writer = is_writer;
             // A store that is not this server's takes no WAL either.
             let archives = daemon.archived.borrow().bytes > 0;
@@ -115,7 +111,7 @@ async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> 
         if folder.is_empty() { "own" } else { &folder }
     );
     let before = Nameplate::read(&store, &path).await?;
-    let (began, mut terms) = before.map_or((now(), Vec::new()), |it| (it.began, it.terms));
+    let (began, mut terms) = before.map_or((now().unix_micros(), Vec::new()), |it| (it.began, it.terms));
     terms.extend(new_terms);
     terms.drain(..terms.len().saturating_sub(TERMS_MAX));
     let nameplate = Nameplate {

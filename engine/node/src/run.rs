@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture, join};
@@ -12,22 +12,18 @@ use synapse_engine_apply::orphans;
 use synapse_engine_audit::Audit;
 use synapse_engine_capture::prune;
 use synapse_engine_capture::sync;
-use synapse_engine_context::check::slot_name;
 use synapse_engine_context::config::Config;
 use synapse_engine_context::damage;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::server::Phase;
-use synapse_engine_context::shared::{Parts, Shared, UNPOISONED};
+use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::{Join, State};
-use synapse_engine_context::tables::TableCatalog;
-use synapse_engine_identity::Origin;
 use synapse_engine_journal::{Error as JournalError, Journal, Options};
 use synapse_engine_links::dial;
 use synapse_engine_links::journal_recovery;
 use synapse_engine_links::ship;
 use synapse_engine_policies as policies;
 use synapse_engine_policies::sequences;
-use synapse_engine_setup::Catalog;
 use synapse_engine_transport::{Acceptor, Endpoint, Hello};
 use synapse_wal_retry::{Failures, Schedule, retry};
 use synapse_wal_types::ErrorClass;
@@ -104,42 +100,23 @@ async fn run_once(
     let shutdown = CancellationToken::new();
     // This is checked before anything is made under a name that may be wrong.
     let keys = Arc::new(identity::load(&mut config)?);
-    let data_dir = config.node.data_dir.clone();
-    let file = |action, path| move |source| Error::File { action, path, source };
-    std::fs::create_dir_all(&data_dir).map_err(file("create", data_dir.clone()))?;
+    let data_dir = &config.node.data_dir;
+    std::fs::create_dir_all(data_dir).map_err(Error::file("create", data_dir))?;
     let state = State::load_or_begin(&config)?;
-    let me = Origin {
-        node: state.node,
-        incarnation: state.incarnation,
-    };
     let limit = config.replication.journal_limit.0;
     let journal = open_journal(&data_dir.join("journal"), Options::with_limit(limit)).await?;
     for (origin, cut) in journal.cuts() {
         tracing::warn!(%origin, ?cut, "cut off the incomplete end of a journal");
     }
-    let numbers = Arc::new(Mutex::new(synapse_engine_context::tables::TableIds::default()));
-    let empty = Catalog {
-        tables: Vec::new(),
-        why_not_replicated: Vec::new(),
-    };
     let api = bind("listen", config.api.listen).await?;
     let monitoring = match config.api.metrics_listen {
         Some(address) => Some(bind("metrics-listen", address).await?),
         None => None,
     };
-    let parts = Parts {
-        me,
-        slot: slot_name(&config)?,
-        journal,
-        directory: TableCatalog::new(empty, &numbers),
-        numbers,
-        state,
-        shutdown: shutdown.clone(),
-        config,
-    };
-    let daemon = Daemon::new(Arc::new(Shared::new(parts)?), Arc::clone(&keys), audit.clone());
+    let shared = Shared::new(config, state, journal, shutdown.clone())?;
+    let daemon = Daemon::new(Arc::new(shared), Arc::clone(&keys), audit.clone());
     let shared = &daemon.shared;
-    tracing::info!(node = %me, cluster = %shared.config.cluster.name, "started");
+    tracing::info!(node = %shared.me, cluster = %shared.config.cluster.name, "started");
     let tasks = TaskTracker::new();
     tasks.spawn(http::run(Arc::clone(&daemon), api, monitoring));
     tasks.spawn(reload_files(

@@ -51,11 +51,11 @@ async fn attempt(daemon: &Daemon, from: NodeId) -> Result<(), Unproven> {
         let ended = async { while link.events.recv().await.is_ok() {} };
         tokio::select! {
             answer = ask(daemon, from, &link.receiver) => answer,
-            () = ended => Err(unreachable(from, "it has ended the link")),
+            () = ended => Err(AskError::unreachable(from, "it has ended the link").into()),
         }
     };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, proof).await;
-    answer.unwrap_or_else(|_| Err(unreachable(from, "it does not answer")))
+    answer.unwrap_or_else(|_| Err(AskError::unreachable(from, "it does not answer").into()))
 }
 
 fn require_own_cell(daemon: &Daemon, from: NodeId, cell: CellName) -> Result<(), Unproven> {
@@ -85,8 +85,9 @@ async fn ask(daemon: &Daemon, from: NodeId, link: &Receiver) -> Result<(), Unpro
 /// A daemon that refuses its server has no links, and knows addresses without their nodes.
 async fn dial(daemon: &Daemon, from: NodeId) -> Result<OutgoingLink, Unproven> {
     let (shared, members) = (&daemon.shared, daemon.shared.members());
-    let endpoint = link_endpoint(daemon, 0).map_err(|error| unreachable(from, error))?;
-    let kept = daemon.keys.issued().peers().map_err(|error| unreachable(from, error))?;
+    let endpoint = link_endpoint(daemon, 0).map_err(|error| AskError::unreachable(from, error))?;
+    let kept = daemon.keys.issued().peers();
+    let kept = kept.map_err(|error| AskError::unreachable(from, error))?;
     let mut addresses = BTreeSet::from_iter(kept.into_iter().chain(shared.config.cluster.join.iter().cloned()));
     addresses.retain(|address| members.at(address).is_none_or(|node| node == from));
     addresses.retain(|address| shared.other_cells.borrow().values().all(|other| other != address));
@@ -99,10 +100,5 @@ async fn dial(daemon: &Daemon, from: NodeId) -> Result<OutgoingLink, Unproven> {
             Err(error) => why = error.to_string(),
         }
     }
-    Err(unreachable(from, why))
-}
-
-fn unreachable(node: NodeId, why: impl ToString) -> Unproven {
-    let why = why.to_string();
-    AskError::Unreachable { node, why }.into()
+    Err(AskError::unreachable(from, why).into())
 }

@@ -9,13 +9,13 @@ use synapse_engine_context::error::Error;
 use synapse_engine_identity::{Incarnation, Origin};
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, keep_certificate};
 use synapse_engine_transport::cert::Issued;
-use synapse_engine_transport::{Keys, PeerName, TlsFiles};
+use synapse_engine_transport::{Keys, PeerName};
 use synapse_shard_endpoint::{Cluster, Endpoint};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::http::monitoring::serve_endpoint;
-use crate::identity::MEMBER_TIMEOUT;
+use crate::identity::{MEMBER_TIMEOUT, load_keys};
 use crate::reload::reload_files;
 use crate::run::bind;
 
@@ -78,11 +78,7 @@ async fn keys(config: &Standalone, token: Option<JoinToken>) -> Result<Arc<Keys>
              name files in [tls]"
         );
         let token = token.ok_or(Error::Refused(lacks))?;
-        std::fs::create_dir_all(dir).map_err(|source| Error::File {
-            action: "create",
-            path: dir.clone(),
-            source,
-        })?;
+        std::fs::create_dir_all(dir).map_err(Error::file("create", dir))?;
         let newcomer = Newcomer {
             node: Origin {
                 node,
@@ -94,17 +90,6 @@ async fn keys(config: &Standalone, token: Option<JoinToken>) -> Result<Arc<Keys>
             .await
             .map_err(|error| Error::Refused(error.to_string()))?;
     }
-    let keys = Keys::load(
-        config.tls.clone().map(|tls| TlsFiles {
-            ca: tls.ca,
-            certificate: tls.certificate,
-            key: tls.key,
-        }),
-        issued,
-    )?;
-    keys.speak_for(&PeerName {
-        cluster: config.cluster.name.clone(),
-        node,
-    })?;
-    Ok(Arc::new(keys))
+    let cluster = config.cluster.name.clone();
+    load_keys(config.tls.clone(), issued, &PeerName { cluster, node }).map(Arc::new)
 }

@@ -1,7 +1,7 @@
 //! Named tokens of the HTTP API. Each is a setting of the metadata log, which has its digest only.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt::Write;
 use std::time::SystemTime;
 
 use ring::digest::{SHA256, digest};
@@ -15,8 +15,9 @@ pub(crate) const SETTING: &str = "api-token/";
 pub(crate) const PREFIX: &str = "synapse_token_";
 
 /// What a token may do. Each includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Scope {
     /// Read, also the audit log.
     Read,
@@ -60,16 +61,6 @@ impl Token {
     pub(crate) fn find(membership: &Membership, secret: &str) -> Option<(String, Token)> {
         let digest = digest_of(secret);
         Token::all(membership).into_iter().find(|(_, it)| it.digest == digest)
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Scope::Read => "read",
-            Scope::Operate => "operate",
-            Scope::Admin => "admin",
-        })
     }
 }
 

@@ -35,9 +35,11 @@ const RELOADED: [&str; 20] = [
 ];
 
 /// A configuration file as it was when the daemon started.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct File {
     path: PathBuf,
+    /// It may have a password.
+    #[debug(skip)]
     table: Arc<Table>,
 }
 
@@ -48,13 +50,6 @@ pub struct Reloaded {
     pub endpoint: EndpointSection,
     /// The other keys that have changed. They count after a restart.
     pub pending: Vec<String>,
-}
-
-/// The file may have a password.
-impl std::fmt::Debug for File {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("File").field("path", &self.path).finish_non_exhaustive()
-    }
 }
 
 impl File {

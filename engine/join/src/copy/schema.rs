@@ -6,6 +6,7 @@ use synapse_engine_context::error::{AskError, Error};
 use synapse_engine_context::messages::{Answer, Request, UNKNOWN_REQUEST};
 use synapse_engine_context::schema::Refresh;
 use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{ask, ask_one};
 use tokio_postgres::Client;
@@ -30,8 +31,7 @@ pub(crate) enum Schema {
 
 impl Schema {
     pub(crate) async fn of(client: &Client) -> Result<Schema, Error> {
-        let is_current = "SELECT WHERE to_regclass('synapse.join_steps') IS NOT NULL";
-        if client.query_opt(is_current, &[]).await?.is_none() {
+        if !sql::has_table(client, "synapse.join_steps").await? {
             return Ok(Schema::Outdated);
         }
         let stage = "SELECT max(stage) FROM synapse.join_steps WHERE stage <> 'late'";

@@ -6,13 +6,12 @@ use std::time::Duration;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::messages::{Answer, Request, TableShape};
 use synapse_engine_context::shared::Shared;
-use synapse_engine_context::tables::refresh;
+use synapse_engine_context::tables::{exclusions, refresh};
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
 use tokio_postgres::Client;
 
 use super::history::History;
-use crate::join::exclusions;
 
 /// How often to look again for missing tables.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use postgres_protocol::escape::escape_identifier;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
-use synapse_engine_setup::{Pattern, SCHEMA};
+use synapse_engine_setup::SCHEMA;
 use tokio_postgres::Client;
 
 /// What the replicated tables hold.
@@ -57,11 +57,4 @@ pub fn count_rows<'a>(shared: &'a Shared, client: &'a Client) -> BoxFuture<'a, R
 /// A table's name for SQL.
 pub(super) fn name(schema: &str, table: &str) -> String {
     format!("{}.{}", escape_identifier(schema), escape_identifier(table))
-}
-
-/// The configured exclusions.
-pub(crate) fn exclusions(shared: &Shared) -> Vec<Pattern> {
-    let patterns = shared.config.replication.exclude.iter();
-    let parse = |p: &String| p.parse().expect("the configuration was checked when it was read");
-    patterns.map(parse).collect()
 }

@@ -1,15 +1,16 @@
 //! Removes a node's rows and history, so that it joins again from the beginning.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::check::wanted;
+use synapse_engine_context::clock;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_context::state::{Copies, Join};
-use synapse_engine_context::tables::refresh;
+use synapse_engine_context::tables::{exclusions, refresh};
 use synapse_engine_identity::{Incarnation, NodeId};
 use synapse_engine_setup::Act;
 use synapse_wal_retry::Schedule;
@@ -17,7 +18,7 @@ use synapse_wal_types::{ErrorClass, Lsn};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use super::empty::{exclusions, name};
+use super::empty::name;
 
 /// How long to try to refuse the application's writes to every table, and the pause between two attempts.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -27,12 +28,8 @@ const FENCE_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// restarted.
 pub fn replace(shared: &Shared, from: NodeId) -> Result<(), Error> {
     shared.change_state(|state| {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
         let next = state.incarnation.0.saturating_add(1);
-        state.incarnation = Incarnation(u32::try_from(now).unwrap_or(u32::MAX).max(next));
+        state.incarnation = Incarnation(clock::now_incarnation().0.max(next));
         (state.set_up, state.slot_created) = (true, false);
         (state.start, state.term, state.voided) = (Lsn::ZERO, None, Vec::new());
         state.join = Join::Replacing { from };
@@ -74,19 +71,12 @@ pub fn clear<'a>(shared: &'a Arc<Shared>, client: &'a mut Client, from: NodeId) 
         synapse_engine_setup::drop_slot(client, &shared.server.slot).await?;
         let state = shared.state();
         synapse_engine_setup::install(client, &wanted(&shared.config, shared.me.incarnation, state.ordinal)?).await?;
-        let mut origins: Vec<String> = synapse_engine_setup::origins(client)
-            .await?
-            .into_iter()
-            .map(|(name, _)| name)
-            .collect();
-        origins.extend(
-            shared
-                .logs
-                .journal
-                .origins()
-                .iter()
-                .map(synapse_engine_setup::origin_name),
+        let (known, journalled) = (
+            synapse_engine_setup::origins(client).await?,
+            shared.logs.journal.origins(),
         );
+        let mut origins: Vec<String> = known.into_iter().map(|(name, _)| name).collect();
+        origins.extend(journalled.iter().map(synapse_engine_setup::origin_name));
         for origin in origins {
             synapse_engine_setup::drop_origin(client, &origin).await?;
         }

@@ -15,7 +15,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::Origin;
 use synapse_engine_join::copy::WORKERS;
-use synapse_engine_setup::{DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA};
+use synapse_engine_setup::{Column, DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA};
 use synapse_engine_statements::{CopySource, DisplacedTable, SynchronousCommit};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
@@ -198,17 +198,6 @@ async fn snapshot(shared: &Shared, id: u64) -> Result<(Lsn, Vec<CopySource>), Er
 pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
     let shared = &daemon.shared;
     let directory = shared.directory();
-    let shape = |table: &synapse_engine_setup::Table| TableShape {
-        schema: table.schema.clone(),
-        table: table.name.clone(),
-        columns: table
-            .columns
-            .iter()
-            .filter(|c| c.generated == Generated::No)
-            .map(|c| c.name.clone())
-            .collect(),
-        key: table.key().map_or_else(Vec::new, |key| key.columns.clone()),
-    };
     let of_others = |table: &&synapse_engine_setup::Table| {
         // Until the members are agreed, a node of version 0.1.0 may join. It has no table of migrations.
         let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
@@ -217,7 +206,8 @@ pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
         table.schema == SCHEMA && (unknown || unused || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
     let tables = directory.catalog.tables.iter().filter(|table| !of_others(table));
-    tables.map(shape).collect()
+    let is_stored = |column: &Column| column.generated == Generated::No;
+    tables.map(|table| super::shape(table, is_stored)).collect()
 }
 
 /// Sends the rows of a table, as the snapshot of `copy` shows them.

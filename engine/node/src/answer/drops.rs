@@ -16,11 +16,7 @@ const NOTES: [(&str, &str); 2] = [
 pub(super) async fn drops(shared: &Shared, schema: &str, table: &str) -> Result<Vec<Dropped>, Error> {
     let (client, mut rows) = (sql::connect(shared, "drops").await?, Vec::new());
     for (notes, names) in NOTES {
-        if client
-            .query_opt("SELECT WHERE to_regclass($1) IS NOT NULL", &[&notes])
-            .await?
-            .is_some()
-        {
+        if sql::has_table(&client, notes).await? {
             let sql = format!(
                 "SELECT lsn::text, (xid & 4294967295)::oid, {names} FROM {notes} \
                   WHERE schema_name = $1 AND table_name = $2 ORDER BY id"

@@ -47,11 +47,7 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
     command.envs(dsn.password()?.map(|it| ("PGPASSWORD", it.expose().to_owned())));
     command.env("PGOPTIONS", "-c standard_conforming_strings=on");
     let done = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
-    let done = done.map_err(|source| Error::File {
-        action: "run",
-        path: program,
-        source,
-    })?;
+    let done = done.map_err(Error::file("run", &program))?;
     if !done.status.success() {
         return Err(Error::TryAgain(String::from_utf8_lossy(&done.stderr).trim().to_owned()));
     }
@@ -62,8 +58,7 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
 
 pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
     let client = sql::connect(shared, "copy").await?;
-    let is_kept = "SELECT WHERE to_regclass('synapse.ddl_history') IS NOT NULL";
-    if client.query_opt(is_kept, &[]).await?.is_none() {
+    if !sql::has_table(&client, "synapse.ddl_history").await? {
         return Ok(());
     }
     let rows = client.query(HISTORY, &[]).await?;
@@ -74,12 +69,9 @@ pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Re
 pub(super) async fn filled_views(shared: &Shared) -> Result<Vec<String>, Error> {
     let client = sql::connect(shared, "copy").await?;
     // One that this node has failed to fill is not empty on purpose.
-    let filled = match client
-        .query_opt("SELECT WHERE to_regclass('synapse.stale_views') IS NOT NULL", &[])
-        .await?
-    {
-        Some(_) => "(relispopulated OR oid IN (SELECT view::oid FROM synapse.stale_views WHERE why = 'failed'))",
-        None => "relispopulated",
+    let filled = match sql::has_table(&client, "synapse.stale_views").await? {
+        true => "(relispopulated OR oid IN (SELECT view::oid FROM synapse.stale_views WHERE why = 'failed'))",
+        false => "relispopulated",
     };
     let rows = client.query(&format!("{VIEWS} {filled}"), &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()

@@ -41,7 +41,8 @@ async fn copy(log: &Audit, section: &ArchiveSection) -> Result<(), AuditError> {
         let store = archive::store(section).await?;
         let path = format!("audit/{time}-{}.jsonl", last.number);
         // One that exists was copied just before a kill.
-        store.create(&path, text.into()).await.map_err(ArchiveError::from)?;
+        let created = store.create(&path, text.into()).await;
+        created.map(drop).map_err(ArchiveError::from)?;
         after = last.number;
         let head = Head {
             number: last.number,

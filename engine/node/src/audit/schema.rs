@@ -12,7 +12,6 @@ use super::Auditor;
 
 /// Each look costs the server a connection. `audit list` does not wait for the next.
 pub(super) const TAKE_INTERVAL: Duration = Duration::from_secs(15);
-const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.unaudited') IS NOT NULL";
 /// Without the key the rows could not be deleted. An earlier version has no `client` and no `process`.
 const OLDEST: &str = "SELECT id::text, role::text, coalesce(host(address), 'local'), what, \
     (detail || jsonb_build_object('at', to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')))::text, \
@@ -25,7 +24,7 @@ pub(super) async fn take(auditor: &Auditor) -> Result<(), Error> {
         sql::connect(&auditor.shared, "audit").await?,
         &auditor.shared.schema.key[..],
     );
-    if client.query_opt(IS_INSTALLED, &[]).await?.is_none() {
+    if !sql::has_table(&client, "synapse.unaudited").await? {
         return Ok(());
     }
     let seal = Seal::of(&auditor.shared.schema.key);

@@ -98,11 +98,8 @@ pub(crate) async fn add(daemon: Arc<Daemon>, request: AddRequest) -> Result<Json
         confirm,
     } = request;
     know(&daemon, &[cell]).await?;
-    let plan = daemon
-        .moves
-        .add_cell(cell, capacity, confirm)
-        .await
-        .map_err(Failure::unreachable)?;
+    let plan = daemon.moves.add_cell(cell, capacity, confirm).await;
+    let plan = plan.map_err(Failure::unreachable)?;
     let no_node = || no_cell(cell).hint(&format!("first start nodes with [node] cell = \"{cell}\""));
     plan.map(Json).ok_or_else(no_node)
 }
@@ -116,11 +113,8 @@ pub(crate) async fn remove(
             .hint("`synapsectl cell drain main` takes its shards"));
     }
     know(&daemon, &[cell]).await?;
-    let plan = daemon
-        .moves
-        .remove_cell(cell, confirm)
-        .await
-        .map_err(Failure::unreachable)?;
+    let plan = daemon.moves.remove_cell(cell, confirm).await;
+    let plan = plan.map_err(Failure::unreachable)?;
     plan.map(Json).ok_or_else(|| no_cell(cell))
 }
 
@@ -213,11 +207,8 @@ pub(crate) async fn pause(
     daemon: Arc<Daemon>,
     PauseRequest { paused }: PauseRequest,
 ) -> Result<Json<Rebalancing>, Failure> {
-    several(&daemon)
-        .await?
-        .pause(paused)
-        .await
-        .map_err(Failure::unreachable)?;
+    let moves = several(&daemon).await?;
+    moves.pause(paused).await.map_err(Failure::unreachable)?;
     rebalancing(daemon).await
 }
 
@@ -253,19 +244,11 @@ pub(crate) async fn point(
         return Err(Failure::usage("that cannot be the name of a restore point")
             .hint("begin with a letter, use up to 63 letters, digits, _, - and ., and do not call it latest"));
     }
-    several(&daemon)
-        .await?
-        .point(name)
-        .await
-        .map(Json)
-        .map_err(Failure::unreachable)
+    let moves = several(&daemon).await?;
+    moves.point(name).await.map(Json).map_err(Failure::unreachable)
 }
 
 pub(crate) async fn verify(daemon: Arc<Daemon>) -> Result<Json<Audit>, Failure> {
-    several(&daemon)
-        .await?
-        .audit()
-        .await
-        .map(Json)
-        .map_err(Failure::unreachable)
+    let moves = several(&daemon).await?;
+    moves.audit().await.map(Json).map_err(Failure::unreachable)
 }

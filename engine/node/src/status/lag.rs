@@ -6,6 +6,7 @@ use std::time::Duration;
 use synapse_engine_context::messages::Beat;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{Hlc, NodeId, Origin};
+use synapse_engine_journal::{EncodedBlock, Log};
 use synapse_engine_replication::Heartbeat;
 use synapse_wal_types::Lsn;
 
@@ -70,36 +71,23 @@ impl Written {
 }
 
 fn begin(shared: &Shared, origin: Origin) -> Lsn {
-    let oldest = if shared.logs.journal.origins().contains(&origin) {
-        shared.logs.journal.log(origin).ok()
-    } else {
-        None
-    };
-    oldest
-        .and_then(|log| log.read_after(log.begin()).ok()?.next_block().ok()?)
-        .map_or(Lsn::ZERO, |block| Lsn(block.header().first.0.saturating_sub(1)))
+    let first = block_after(shared, origin, Log::begin);
+    first.map_or(Lsn::ZERO, |block| Lsn(block.header().first.0.saturating_sub(1)))
 }
 
 /// Time of the first transaction after `applied` that the journal holds.
 fn oldest(shared: &Shared, origin: Origin, applied: Lsn) -> Option<Hlc> {
+    let block = block_after(shared, origin, |_| applied)?.decode().ok()?;
+    Some(block.transactions.iter().find(|txn| txn.lsn > applied)?.hlc)
+}
+
+/// The next block after a position in the log of `origin`. No log is created.
+fn block_after(shared: &Shared, origin: Origin, position: impl FnOnce(&Log) -> Lsn) -> Option<EncodedBlock> {
     if !shared.logs.journal.origins().contains(&origin) {
         return None;
     }
-    let block = shared
-        .logs
-        .journal
-        .log(origin)
-        .ok()?
-        .read_after(applied)
-        .ok()?
-        .next_block()
-        .ok()??;
-    let block = block.decode().ok()?;
-    block
-        .transactions
-        .iter()
-        .find(|txn| txn.lsn > applied)
-        .map(|txn| txn.hlc)
+    let log = shared.logs.journal.log(origin).ok()?;
+    log.read_after(position(&log)).ok()?.next_block().ok()?
 }
 
 /// The time from `oldest` to now, by a clock that showed `clock` when `since` began. Never negative.

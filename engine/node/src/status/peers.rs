@@ -99,13 +99,10 @@ pub(crate) struct ErrorStatus {
 /// What was known of a peer at one moment. It is copied, so that the lock on the peers is not held while the lag is
 /// read.
 struct Seen {
-    node: NodeId,
-    origin: Option<Origin>,
-    state: PeerState,
-    waits_for: Option<(Origin, Lsn)>,
-    clock_ahead: Option<Hlc>,
-    fails_to_apply: bool,
-    error: Option<ErrorStatus>,
+    /// Without what the journal has to tell.
+    status: PeerStatus,
+    /// Its incarnation, and how far that is applied here.
+    applied: Option<(Origin, Lsn)>,
     beat: Option<(Beat, Instant)>,
     first_missing: Option<(Lsn, Hlc)>,
 }
@@ -118,7 +115,10 @@ pub(super) fn all(shared: &Shared, health: &BTreeMap<NodeId, Health>) -> Vec<Pee
         let (members, peers) = (shared.members(), shared.peers());
         // What an earlier incarnation of this node has written comes from peers, but that node is not a peer.
         let others = peers.iter().filter(|(node, _)| **node != shared.me.node);
-        let seen = others.map(|(node, peer)| Seen::of(*node, peer, &members));
+        let seen = others.map(|(node, peer)| {
+            let health = health.get(node).copied().unwrap_or(Health::Unknown);
+            Seen::of(*node, peer, &members, &known, (state.held.contains(node), health))
+        });
         let silent = if shared.members_are_agreed() {
             Vec::new()
         } else {
@@ -129,14 +129,7 @@ pub(super) fn all(shared: &Shared, health: &BTreeMap<NodeId, Health>) -> Vec<Pee
     let heartbeats = seen.iter().filter_map(|peer| peer.beat.as_ref()?.0.stamper.as_ref());
     let lasts = heartbeats.map(|heartbeat| (heartbeat.origin, heartbeat.last_txn));
     let written = Written::new(shared, lasts.chain(known.last_txn.map(|last| (shared.me, last))));
-    let mut statuses: Vec<PeerStatus> = seen
-        .into_iter()
-        .map(|peer| {
-            let holding = state.held.contains(&peer.node);
-            let health = health.get(&peer.node).copied().unwrap_or(Health::Unknown);
-            peer.status(shared, &known, &written, (holding, health))
-        })
-        .collect();
+    let mut statuses = Vec::from_iter(seen.into_iter().map(|peer| peer.with_lag(shared, &written)));
     statuses.extend(silent.into_iter().map(never_heard));
     for status in &mut statuses {
         status.hint = status.remedy(shared.me.node);
@@ -187,66 +180,53 @@ fn seconds(micros: i64) -> f64 {
 }
 
 impl Seen {
-    fn of(node: NodeId, peer: &Peer, members: &Members) -> Self {
-        Seen {
-            node,
-            origin: members.origins().find(|origin| origin.node == node),
-            state: state(peer),
-            waits_for: peer.waits_for,
-            clock_ahead: peer.clock_ahead,
+    fn of(node: NodeId, peer: &Peer, members: &Members, known: &KnownNow, (holding, health): (bool, Health)) -> Self {
+        let is_of_node = |origin: &Origin| origin.node == node;
+        // If a peer has not linked since the daemon started, its origin is known from what was applied of it.
+        let applied_of = || known.applied.iter().map(|(origin, _)| origin).filter(is_of_node).max();
+        let origin = members.origins().find(is_of_node).or_else(applied_of);
+        let applied = origin.map(|origin| (origin, known.applied.get(origin)));
+        let state = state(peer);
+        let status = PeerStatus {
+            node: node.to_string(),
+            state,
+            health,
+            applied_lsn: applied.map_or(Lsn::ZERO, |(_, lsn)| lsn).to_string(),
+            clock_skew_seconds: known.skews.get(&node).copied(),
+            held_seconds: peer.clock_ahead.map(|time| known.until(time)),
+            waits_for: peer
+                .waits_for
+                .map(|(origin, lsn)| format!("waits for {}: a transaction at {lsn}", origin.node)),
+            reads_no_server: state == PeerState::Connected
+                && peer.beat.as_ref().is_some_and(|(beat, _)| beat.stamper.is_none()),
+            holding,
             fails_to_apply: peer.stop.is_some() || peer.trying.is_some(),
             error: error(peer),
+            lag_bytes: 0,
+            lag_seconds: 0.0,
+            lacks_bytes: BTreeMap::new(),
+            hint: None,
+            problems: Vec::new(),
+        };
+        Seen {
+            status,
+            applied,
             beat: peer.beat.clone(),
             first_missing: peer.first_missing,
         }
     }
 
-    fn status(
-        self,
-        shared: &Shared,
-        known: &KnownNow,
-        written: &Written,
-        (holding, health): (bool, Health),
-    ) -> PeerStatus {
-        let applied = &known.applied;
-        let heartbeat = self.beat.as_ref().and_then(|(beat, _)| beat.stamper.as_ref());
-        // If a peer has not linked since the daemon started, its origin is known from what was applied of it.
-        let applied_of = || {
-            applied
-                .iter()
-                .map(|(origin, _)| origin)
-                .filter(|origin| origin.node == self.node)
-                .max()
-        };
-        let origin = self.origin.or_else(applied_of);
-        let here = origin.map_or(Lsn::ZERO, |origin| applied.get(origin));
-        let behind = match (origin, &self.beat) {
-            (Some(origin), Some((beat, at))) => lag(shared, origin, here, (beat, at.elapsed()), self.first_missing),
-            (Some(_), None) | (None, _) => Lag { bytes: 0, seconds: 0.0 },
-        };
-        PeerStatus {
-            node: self.node.to_string(),
-            state: self.state,
-            health,
-            applied_lsn: here.to_string(),
-            lag_bytes: behind.bytes,
-            lag_seconds: behind.seconds,
-            clock_skew_seconds: known.skews.get(&self.node).copied(),
-            held_seconds: self.clock_ahead.map(|time| known.until(time)),
-            waits_for: self
-                .waits_for
-                .map(|(origin, lsn)| format!("waits for {}: a transaction at {lsn}", origin.node)),
-            reads_no_server: self.state == PeerState::Connected
-                && self.beat.as_ref().is_some_and(|(beat, _)| beat.stamper.is_none()),
-            holding,
-            fails_to_apply: self.fails_to_apply,
-            error: self.error,
-            hint: None,
-            problems: Vec::new(),
-            lacks_bytes: heartbeat
-                .map(|heartbeat| written.lacked_by(heartbeat))
-                .unwrap_or_default(),
+    fn with_lag(self, shared: &Shared, written: &Written) -> PeerStatus {
+        let mut status = self.status;
+        let Some((beat, at)) = &self.beat else { return status };
+        if let Some((origin, applied)) = self.applied {
+            let Lag { bytes, seconds } = lag(shared, origin, applied, (beat, at.elapsed()), self.first_missing);
+            (status.lag_bytes, status.lag_seconds) = (bytes, seconds);
         }
+        if let Some(heartbeat) = &beat.stamper {
+            status.lacks_bytes = written.lacked_by(heartbeat);
+        }
+        status
     }
 }
 

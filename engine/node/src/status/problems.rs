@@ -179,14 +179,10 @@ pub(super) fn of_other_cells(view: &View) -> Vec<String> {
 }
 
 fn of_peer(peer: &Peer) -> Vec<String> {
-    let mut problems = Vec::new();
-    if let Some(stop) = &peer.stop {
-        problems.push(format!("cannot apply {}: {}", stop.txn, stop.message));
-    }
-    if let Some(trying) = peer.trying.as_ref().and_then(|trying| trying.too_long(Instant::now())) {
-        problems.push(trying);
-    }
-    problems
+    let stop = peer.stop.as_ref();
+    let stop = stop.map(|stop| format!("cannot apply {}: {}", stop.txn, stop.message));
+    let trying = peer.trying.as_ref().and_then(|trying| trying.too_long(Instant::now()));
+    stop.into_iter().chain(trying).collect()
 }
 
 /// Reports only what lasts. A lost connection comes back by itself; until then `archive` in the status shows it.
