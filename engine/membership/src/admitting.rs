@@ -11,11 +11,12 @@ use synapse_engine_context::sql;
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_transport::cert::{Authority, Issued, Request};
 use synapse_engine_transport::{PeerName, Trust, apply};
-use tokio::time::{Instant, timeout};
+use synapse_wal_retry::{Failures, Schedule};
+use tokio::time::timeout;
 
 use crate::certificates::seconds;
 use crate::founding::founding;
-use crate::membership::{Membership, PATIENCE, addresses, own_address};
+use crate::membership::{LOG_TIMEOUT, Membership, addresses, own_address};
 use crate::messages::{decode, encode};
 use crate::removing::NotChanged;
 use crate::token::{JoinToken, digest};
@@ -23,7 +24,7 @@ use crate::token::{JoinToken, digest};
 /// How long a member may take to answer an application. It asks the others first.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// The pause before all addresses are tried again.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// What a new node says to a member.
 #[derive(Serialize, Deserialize)]
@@ -94,57 +95,29 @@ pub async fn fetch_certificate(
     patience: Duration,
 ) -> Result<(), NotAdmitted> {
     let request = Request::new()?;
-    let application = encode(&Application {
+    let application = Application {
         secret: token.secret(),
         node: newcomer.node,
         places: newcomer.places,
         request: request.der.clone(),
-    });
-    let began = Instant::now();
-    let mut why = "the token names no address".to_owned();
-    let mut said = String::new();
-    loop {
-        if said != why && began.elapsed() >= AGAIN {
-            tracing::warn!(%why, "no certificate yet; retrying");
-            said.clone_from(&why);
-        }
-        for address in &token.addresses {
-            let application = application.clone().into();
-            let answer = apply(
-                address,
-                token.cluster.clone(),
-                token.authorities(),
-                application,
-                ANSWER_MAX,
-            )
-            .await;
-            why = match answer.map(|answer| decode::<Admission>(&answer)) {
-                Ok(Some(Admission::Admitted {
-                    certificate,
-                    authorities,
-                    peers,
-                })) => {
-                    // The certificate comes last: with it the node is complete.
-                    issued.trust(&Trust {
-                        authorities: vec![authorities],
-                        ..Trust::default()
-                    })?;
-                    issued.store_peers(&peers)?;
-                    return Ok(issued.store(&request, &certificate)?);
-                }
-                Ok(Some(Admission::Refused { why, for_now: false })) => return Err(NotAdmitted::Refused(why)),
-                Ok(Some(Admission::Refused { why, for_now: true })) => format!("{address}: {why}"),
-                Ok(None | Some(Admission::Outline(..))) => {
-                    format!("{address} gave an answer that this version does not know")
-                }
-                Err(error) => format!("{address}: {error}"),
-            };
-        }
-        if began.elapsed() >= patience {
-            return Err(NotAdmitted::NoAnswer { patience, why });
-        }
-        tokio::time::sleep(AGAIN).await;
-    }
+    };
+    let admitted = |answer: Option<&Admission>| match answer? {
+        Admission::Admitted {
+            certificate,
+            authorities,
+            peers,
+        } => Some((certificate.clone(), authorities.clone(), peers.clone())),
+        Admission::Refused { .. } | Admission::Outline(..) => None,
+    };
+    let failures = Failures::to("get a certificate yet");
+    let (certificate, authorities, peers) = ask_members(token, &application, patience, failures, admitted).await?;
+    // The certificate comes last: with it the node is complete.
+    issued.trust(&Trust {
+        authorities: vec![authorities],
+        ..Trust::default()
+    })?;
+    issued.store_peers(&peers)?;
+    Ok(issued.store(&request, &certificate)?)
 }
 
 /// What the cluster's nodes look like, and the name that the token is for. `None` from members of version 0.1.0.
@@ -155,33 +128,55 @@ pub async fn fetch_outline(
     token: &JoinToken,
     patience: Duration,
 ) -> Result<Option<(Outline, Option<NodeId>)>, NotAdmitted> {
-    let application = encode(&Application {
+    let application = Application {
         secret: token.secret(),
         node: "anyone:0".parse().expect("a name and an incarnation"),
         places: 0,
         request: Vec::new(),
-    });
-    let (began, mut why) = (Instant::now(), "the token names no address".to_owned());
-    while began.elapsed() < patience {
+    };
+    let outline = |answer: Option<&Admission>| match answer {
+        Some(Admission::Outline(text, name)) => Some(serde_json::from_str(text).map(|outline| Some((outline, *name)))),
+        Some(Admission::Refused { why, .. }) if !why.contains("max-nodes is 0") => None,
+        Some(Admission::Refused { .. } | Admission::Admitted { .. }) | None => Some(Ok(None)),
+    };
+    let failures = Failures::to("ask a member how the cluster is set up").if_lasting();
+    let outline = ask_members(token, &application, patience, failures, outline).await?;
+    outline.map_err(|error| NotAdmitted::Refused(error.to_string()))
+}
+
+/// Asks the token's members in turn, until `accept` takes an answer or one of them refuses for good. `accept` gets `None`
+/// for an answer that this version cannot read.
+async fn ask_members<T>(
+    token: &JoinToken,
+    application: &Application,
+    patience: Duration,
+    mut failures: Failures,
+    accept: impl Fn(Option<&Admission>) -> Option<T>,
+) -> Result<T, NotAdmitted> {
+    let mut schedule = Schedule::every(RETRY_DELAY).within(patience);
+    let mut why = "the token names no address".to_owned();
+    loop {
         for address in &token.addresses {
-            let (cluster, application) = (token.cluster.clone(), application.clone().into());
+            let (cluster, application) = (token.cluster.clone(), encode(application).into());
             let answer = apply(address, cluster, token.authorities(), application, ANSWER_MAX).await;
-            why = match answer.map(|answer| decode::<Admission>(&answer)) {
-                Ok(Some(Admission::Outline(text, name))) => {
-                    let outline =
-                        serde_json::from_str(&text).map_err(|error| NotAdmitted::Refused(error.to_string()))?;
-                    return Ok(Some((outline, name)));
-                }
-                Ok(Some(Admission::Refused { why, .. })) if why.contains("max-nodes is 0") => return Ok(None),
+            let answer = answer.map(|answer| decode::<Admission>(&answer));
+            if let Ok(answer) = &answer
+                && let Some(accepted) = accept(answer.as_ref())
+            {
+                return Ok(accepted);
+            }
+            why = match answer {
                 Ok(Some(Admission::Refused { why, for_now: false })) => return Err(NotAdmitted::Refused(why)),
                 Ok(Some(Admission::Refused { why, for_now: true })) => format!("{address}: {why}"),
-                Ok(None | Some(Admission::Admitted { .. })) => return Ok(None),
+                Ok(_) => format!("{address} gave an answer that this version does not know"),
                 Err(error) => format!("{address}: {error}"),
             };
         }
-        tokio::time::sleep(AGAIN).await;
+        if !schedule.wait().await {
+            return Err(NotAdmitted::NoAnswer { patience, why });
+        }
+        failures.add(&why);
     }
-    Err(NotAdmitted::NoAnswer { patience, why })
 }
 
 impl Membership {
@@ -249,7 +244,7 @@ impl Membership {
             return Ok(());
         };
         let founding = founding(&[self.standing(self.shared.me)]).map_err(NotChanged::NotNow)?;
-        let founded = log.found(founding, PATIENCE).await;
+        let founded = log.found(founding, LOG_TIMEOUT).await;
         founded
             .map(|_| ())
             .map_err(|error| NotChanged::NotNow(error.to_string()))
@@ -266,7 +261,7 @@ impl Membership {
             let mut states = log.watch();
             let is_done = states.wait_for(|state| state.trust().issuing(&state.names()).is_some());
             // If it takes longer, the caller says what is missing.
-            let _ = timeout(PATIENCE, is_done).await;
+            let _ = timeout(LOG_TIMEOUT, is_done).await;
         }
     }
 

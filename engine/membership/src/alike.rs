@@ -13,17 +13,18 @@ use synapse_engine_context::computing::{Computing, refusal};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{CellName, Origin};
+use synapse_wal_retry::Failures;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::messages::{Question, Reading, Reply};
 
 /// The setting of the metadata log that has the [`Computing`] of the writer of `main`.
 const OF_MAIN: &str = "computing";
-const FOLLOW_EVERY: Duration = Duration::from_millis(100);
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-const COMPARE_EVERY: Duration = Duration::from_secs(3);
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(3);
 const RECREATE: &str = "hint: create the database with the locale and the encoding of the others";
 const EQUALIZE: &str = "hint: give all servers the same values, and reload them";
 
@@ -169,7 +170,7 @@ impl Membership {
         let ask = async |node| {
             let reply = match node == self.shared.me {
                 true => self.answer_computing(reading).await,
-                false => self.ask(node, &Question::Computing(reading), PATIENCE).await.ok()?,
+                false => self.ask(node, &Question::Computing(reading), LOG_TIMEOUT).await.ok()?,
             };
             let Reply::Log(told) = reply else { return None };
             Some((node, serde_json::from_slice(&told).ok()?))
@@ -185,7 +186,7 @@ impl Membership {
     pub(crate) async fn compare_computing(&self) {
         let mut before = Unlike::default();
         loop {
-            sleep(COMPARE_EVERY).await;
+            sleep(COMPARE_INTERVAL).await;
             let (own, mut unlike) = (self.alike.own.borrow().clone(), Unlike::default());
             let Some(own) = own else { continue };
             for (node, it) in self.ask_computing(self.post.linked(), Reading::Last).await {
@@ -209,6 +210,7 @@ impl Membership {
     /// The writer of `main` tells its defaults, and the nodes of other cells take them.
     pub(crate) async fn follow_computing(&self) {
         let (mut own, mut followed) = (self.alike.own.subscribe(), None);
+        let mut failures = Failures::to("share the settings of main yet");
         loop {
             let agreed = self.state().and_then(|it| it.setting(OF_MAIN).map(str::to_owned));
             let tells = self.has_cells() && self.writer_of(CellName::MAIN) == Some(self.shared.me);
@@ -223,13 +225,12 @@ impl Membership {
                     _ if self.shared.cell().is_main() => Ok(()),
                     agreed => self.take_defaults(&own, agreed).await,
                 };
-                if let Err(error) = done {
-                    self.complain("cannot share the settings of main yet; retrying", &error.to_string());
+                if failures.note(done).is_none() {
                     followed = None;
-                    sleep(RETRY_AFTER).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
-            sleep(FOLLOW_EVERY).await;
+            sleep(FOLLOW_INTERVAL).await;
         }
     }
 

@@ -14,7 +14,7 @@ use synapse_engine_transport::cert::{self, Authority, ValidFor};
 use tokio::time::timeout;
 
 use crate::certificates::seconds;
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::removing::{NOT_AGREED, NotChanged};
 
 /// How long a member may take to issue itself a new certificate.
@@ -247,7 +247,7 @@ impl Membership {
         let log = self.open_log().filter(|_| self.state().is_some());
         let log = log.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
         let state = log
-            .read(PATIENCE)
+            .read(LOG_TIMEOUT)
             .await
             .map_err(|error| NotChanged::NotNow(error.to_string()))?;
         if state.commands() < Command::TRUST {
@@ -266,7 +266,7 @@ impl Membership {
     /// Proposes commands that take effect together, and says why the first was refused.
     pub(crate) async fn decide_all(&self, commands: Vec<Command>) -> Result<(), NotChanged> {
         let log = self.open_log().ok_or_else(stopping)?;
-        let proposed = log.propose(commands, PATIENCE).await;
+        let proposed = log.propose(commands, LOG_TIMEOUT).await;
         let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
         match replies.into_iter().next() {
             Some(Reply::Refused(refusal)) => Err(NotChanged::Refused(refusal.to_string())),

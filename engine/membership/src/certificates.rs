@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use synapse_engine_cluster::{Certified, Command, State, Trust as Agreed};
-use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_transport::cert::Authority;
 use synapse_engine_transport::{Credentials, TlsMaterial, Trust};
@@ -26,10 +25,10 @@ pub(crate) fn seconds(time: SystemTime) -> u64 {
 impl Membership {
     /// Trusts the authorities that the members trust, and accepts no certificate that they have revoked.
     pub(crate) fn follow_trust(&self, state: &State) {
-        if let Err(error) = self.keys.follow(agreed_trust(state)) {
-            let what = "cannot follow the cluster's certificate changes; retrying";
-            self.complain(what, &error.to_string());
-        }
+        self.note(
+            "follow the cluster's certificate changes",
+            self.keys.follow(agreed_trust(state)),
+        );
     }
 
     /// Issues this node another certificate, if it needs one and can.
@@ -48,17 +47,9 @@ impl Membership {
         };
         let valid = self.shared.config.cluster.certificate_validity;
         let renewed = self.keys.issued().renew(shown.name(), &authority, valid);
-        match renewed.and_then(|()| self.keys.reload()) {
-            Ok(()) => tracing::info!(%why, "this node has issued itself a new certificate"),
-            Err(error) => self.complain("cannot issue this node a new certificate; retrying", &error.to_string()),
-        }
-    }
-
-    /// Logs a failure that is retried several times a second: once, until the reason is another one.
-    pub(crate) fn complain(&self, what: &'static str, error: &str) {
-        let mut complaints = self.complaints.lock().expect(UNPOISONED);
-        if complaints.insert(what, error.to_owned()).as_deref() != Some(error) {
-            tracing::error!(%error, "{what}");
+        let reloaded = renewed.and_then(|()| self.keys.reload());
+        if self.note("issue this node a new certificate", reloaded).is_some() {
+            tracing::info!(%why, "this node has issued itself a new certificate");
         }
     }
 

@@ -9,7 +9,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_metadata::{Error, Metadata, go_on_with};
 use synapse_engine_replication::MemberChange;
 
-use crate::membership::{Membership, PATIENCE, own_address};
+use crate::membership::{LOG_TIMEOUT, Membership, own_address};
 use crate::messages::{Entrant, Question, Reply};
 
 impl Membership {
@@ -48,7 +48,7 @@ impl Membership {
                 } else {
                     Question::EnterCell(cell, entrant)
                 };
-                match self.ask(peer, &question, 4 * PATIENCE).await {
+                match self.ask(peer, &question, 4 * LOG_TIMEOUT).await {
                     Ok(Reply::Entered) => return Some("waits for the metadata log".to_owned()),
                     Ok(Reply::NotNow(reason)) | Err(reason) => why = Some(format!("{}: {reason}", peer.node)),
                     Ok(reply) => why = Some(format!("{} gave an unexpected answer: {reply:?}", peer.node)),
@@ -100,7 +100,7 @@ impl Membership {
             Ok(steps) => steps,
             Err(why) => return Reply::NotNow(why),
         };
-        match log.propose(steps, PATIENCE).await {
+        match log.propose(steps, LOG_TIMEOUT).await {
             Ok(replies) => match replies.into_iter().find_map(refused) {
                 Some(why) => Reply::NotNow(why),
                 None => Reply::Entered,
@@ -128,7 +128,10 @@ impl Membership {
         lost: &BTreeSet<NodeId>,
     ) -> Result<(), String> {
         let rest: BTreeSet<Origin> = state.origins().filter(|member| !lost.contains(&member.node)).collect();
-        let furthest = log.furthest(&rest, PATIENCE).await.map_err(|error| error.to_string())?;
+        let furthest = log
+            .furthest(&rest, LOG_TIMEOUT)
+            .await
+            .map_err(|error| error.to_string())?;
         if furthest != self.shared.me {
             return Err(format!(
                 "only {} can go on without them, so ask that node",

@@ -15,7 +15,7 @@ use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_metadata::Metadata;
 use tokio::time::Instant;
 
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::presence::Health;
 
 /// How full this node's journal is, in percent of its limit, when members are given up.
@@ -73,7 +73,7 @@ impl Membership {
         }
         let long_away = self.long_away(state).into_iter();
         for member in long_away.filter(|member| self.is_why_it_is_full(*member)) {
-            match log.propose(vec![Command::GiveUp(member)], PATIENCE).await {
+            match log.propose(vec![Command::GiveUp(member)], LOG_TIMEOUT).await {
                 Ok(replies) if replies == [Reply::Changed] => {
                     tracing::warn!(%member, "the journal is nearly full, and this member has been unreachable for too long: it is \
                          evicted, and is resynced when it returns");

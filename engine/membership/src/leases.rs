@@ -9,13 +9,13 @@ use synapse_engine_metadata::Metadata;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 
 /// For how long others wait for a holder that has fallen silent.
 const VALID_MS: u32 = 3_000;
-const RENEW_EVERY: Duration = Duration::from_secs(1);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a waiting node looks whether the lease has run out.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A lease that is renewed until this is dropped. It may be lost before that, unnoticed: it orders nodes, and proves nothing.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Membership {
                     }
                 }
                 // A change or the time: the loop looks at both.
-                let _ = timeout(LOOK_EVERY, states.changed()).await;
+                let _ = timeout(POLL_INTERVAL, states.changed()).await;
             }
         })
     }
@@ -58,7 +58,7 @@ impl Membership {
 
 async fn keep(log: Arc<Metadata>, lease: LeaseName, epoch: u64, mut released: oneshot::Receiver<()>) {
     let mut renewal = 0;
-    while timeout(RENEW_EVERY, &mut released).await.is_err() {
+    while timeout(RENEW_INTERVAL, &mut released).await.is_err() {
         renewal += 1;
         let lease = lease.clone();
         if !changes(&log, Command::RenewLease { lease, epoch, renewal }).await {
@@ -69,7 +69,7 @@ async fn keep(log: Arc<Metadata>, lease: LeaseName, epoch: u64, mut released: on
 }
 
 async fn changes(log: &Metadata, command: Command) -> bool {
-    let replies = log.propose(vec![command], PATIENCE).await;
+    let replies = log.propose(vec![command], LOG_TIMEOUT).await;
     let replies = replies.inspect_err(|error| tracing::debug!(%error, "the members have not agreed on a lease"));
     replies.is_ok_and(|replies| replies == [Reply::Changed])
 }

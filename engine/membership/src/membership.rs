@@ -20,6 +20,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_links::post::{Addressee, Post};
 use synapse_engine_metadata::{Carrier, Metadata, Timing};
 use synapse_engine_transport::{Holder, Keys};
+use synapse_wal_retry::Failures;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -32,13 +33,13 @@ use crate::presence::{Health, Presence, TICK};
 use crate::respondents::{Respondents, Subject};
 
 /// How long a decision of the cluster may take. A new leader is chosen within that time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to say how it is placed. It need not ask anybody for that.
 const STANDING_MAX: Duration = Duration::from_secs(1);
 /// The longest time between two looks at what this node has to say to the others.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The pause between two attempts to begin the log.
-const FOUND_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between two attempts to begin or to open the log.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A voter that does not answer for so long gives its vote to a member that has none. A restart takes less.
 const VOTER_AWAY_MAX: Duration = Duration::from_secs(30);
 
@@ -62,8 +63,8 @@ pub struct Membership {
     drained: watch::Sender<bool>,
     /// Whether this node sees a majority of the voters. A leader that is cut off goes on calling itself one.
     majority: AtomicBool,
-    /// What has failed last, and why.
-    pub(crate) complaints: Mutex<BTreeMap<&'static str, String>>,
+    /// The failures in a row of each step that is repeated whenever the state is followed.
+    failures: Mutex<BTreeMap<&'static str, Failures>>,
     /// Since when members do not answer anybody.
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) alike: Alike,
@@ -104,7 +105,7 @@ impl Membership {
             removed: watch::Sender::new(None),
             drained: watch::Sender::new(false),
             majority: AtomicBool::new(false),
-            complaints: Mutex::default(),
+            failures: Mutex::default(),
             away: Mutex::default(),
             alike: Alike::default(),
             past: Past::new(&shared),
@@ -223,6 +224,12 @@ impl Membership {
         self.presence.lock().expect(UNPOISONED)
     }
 
+    /// [`Failures::note`] for the step that `what` names.
+    pub(crate) fn note<T>(&self, what: &'static str, result: Result<T, impl fmt::Display>) -> Option<T> {
+        let mut failures = self.failures.lock().expect(UNPOISONED);
+        failures.entry(what).or_insert_with(|| Failures::to(what)).note(result)
+    }
+
     /// Lets the other parts of the daemon know the agreed members.
     fn follow(&self, state: &State) {
         self.follow_trust(state);
@@ -251,10 +258,8 @@ impl Membership {
     /// and its configuration may name nobody.
     fn remember_addresses(&self, addresses: Vec<String>) {
         let issued = self.keys.issued();
-        if !issued.peers().is_ok_and(|known| known == addresses)
-            && let Err(error) = issued.store_peers(&addresses)
-        {
-            self.complain("cannot keep the addresses of the members; retrying", &error.to_string());
+        if !issued.peers().is_ok_and(|known| known == addresses) {
+            self.note("keep the addresses of the members", issued.store_peers(&addresses));
         }
     }
 
@@ -266,11 +271,9 @@ impl Membership {
             let log = opened.borrow_and_update().clone();
             let Some(log) = log else {
                 let _opening = self.opening.lock().await;
-                if self.open_log().is_none()
-                    && let Err(error) = self.reopen().await
+                if self.open_log().is_none() && self.note("open the metadata log again", self.reopen().await).is_none()
                 {
-                    self.complain("the metadata log cannot be opened again; retrying", &error.to_string());
-                    tokio::time::sleep(FOUND_EVERY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 continue;
             };
@@ -280,7 +283,7 @@ impl Membership {
                     tracing::warn!(error, "the metadata log has stopped; opening it again");
                     self.log.send_replace(None);
                     log.close().await;
-                    tokio::time::sleep(FOUND_EVERY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 continue;
             }
@@ -294,12 +297,12 @@ impl Membership {
             }
             if !state.is_founded() && found_at <= Instant::now() {
                 self.look_for_others(&log).await;
-                found_at = Instant::now() + FOUND_EVERY;
+                found_at = Instant::now() + RETRY_DELAY;
             }
             tokio::select! {
                 _ = opened.changed() => {}
                 _ = states.changed() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
@@ -313,7 +316,7 @@ impl Membership {
         }
         // After a crash this node must not know less than what it has said here.
         let said = match log.remember().await {
-            Ok(()) => log.propose(due, PATIENCE).await.map(|_| ()),
+            Ok(()) => log.propose(due, LOG_TIMEOUT).await.map(|_| ()),
             Err(error) => Err(error),
         };
         if let Err(error) = said {
@@ -351,10 +354,11 @@ impl Membership {
             return;
         }
         match founding(&nodes) {
-            Ok(founding) => match log.found(founding, PATIENCE).await {
-                Ok(reply) => tracing::info!(?reply, "the members agree on the cluster from now on"),
-                Err(error) => tracing::warn!(%error, "cannot begin the metadata log; retrying"),
-            },
+            Ok(founding) => {
+                if let Some(reply) = self.note("begin the metadata log", log.found(founding, LOG_TIMEOUT).await) {
+                    tracing::info!(?reply, "the members agree on the cluster from now on");
+                }
+            }
             Err(why) => tracing::debug!(%why, "the metadata log cannot begin yet"),
         }
     }
@@ -429,7 +433,7 @@ impl Membership {
         for (to, notice) in notices {
             let post = Arc::clone(&self.post);
             // A link that does not take a notice at once must not hold up the others.
-            tokio::spawn(async move { timeout(PATIENCE, post.tell(to, &notice)).await });
+            tokio::spawn(async move { timeout(LOG_TIMEOUT, post.tell(to, &notice)).await });
         }
     }
 }
@@ -507,7 +511,7 @@ impl Carrier for LogCarrier {
     fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
             let membership = self.0.upgrade().ok_or("the daemon stops")?;
-            match membership.ask(to, &Question::Log(message), 2 * PATIENCE).await? {
+            match membership.ask(to, &Question::Log(message), 2 * LOG_TIMEOUT).await? {
                 Reply::Log(answer) => Ok(answer),
                 Reply::NotNow(why) => Err(why),
                 reply @ (Reply::Standing(_) | Reply::Entered | Reply::Unknown) => {

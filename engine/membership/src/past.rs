@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
+use synapse_wal_retry::Failures;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -24,7 +25,7 @@ use crate::messages::{Question, Reply, decode, encode};
 
 /// How long a start waits for a majority of the metadata log. No node becomes the writer without one.
 const START_MAX: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest time between two marks of a cell, and between two questions to a node. It also limits the wait for an answer.
 const PACE: Duration = Duration::from_secs(1);
 const WAY_OUT: &str = "hint: if another node of that cell still serves, resync from it. Otherwise start the cell's machines \
@@ -164,7 +165,7 @@ impl Membership {
             if is_confirmed {
                 return;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -235,8 +236,9 @@ impl Membership {
 
     async fn keep_mark(&self) {
         let (writer, cell, mut before_term) = (self.shared.me, self.shared.cell(), self.past.began);
+        let mut failures = Failures::to("note how far this cell has come").if_lasting();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if !self.has_cells() || self.lacking().is_some() {
                 continue;
             }
@@ -251,9 +253,7 @@ impl Membership {
             let lsn = self.stored();
             if lsn > noted.unwrap_or_default().max(self.shared.state().start) {
                 let mark = serde_json::to_string(&Mark { writer, lsn }).expect("names and numbers always encode");
-                if let Err(error) = self.put(&name(cell), Some(&mark)).await {
-                    tracing::debug!(%error, "cannot note how far this cell has come; retrying");
-                }
+                failures.note(self.put(&name(cell), Some(&mark)).await);
                 sleep(PACE).await;
             }
         }

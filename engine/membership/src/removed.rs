@@ -13,7 +13,7 @@ use crate::founding::removal;
 use crate::membership::Membership;
 use crate::messages::Removal;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// While this node knows a leader, a peer's word that it is a member counts for so long.
 const CONFIRMED_FOR: Duration = Duration::from_secs(5);
 
@@ -22,7 +22,7 @@ impl Membership {
     pub(crate) async fn watch_removal(&self) {
         let mut confirmed = BTreeMap::<Origin, Instant>::new();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let (mut peers, state) = (self.post.linked(), self.state());
             let valid = CONFIRMED_FOR / if self.leader().is_some() { 1 } else { 5 };
             confirmed.retain(|peer, at| peers.contains(peer) && at.elapsed() < valid);

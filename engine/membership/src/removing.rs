@@ -14,7 +14,7 @@ use synapse_engine_metadata::Error;
 use synapse_engine_replication::MemberChange;
 use tokio::time::timeout;
 
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::presence::Health;
 
 /// How long a running node may take to send what its applications have committed.
@@ -92,7 +92,7 @@ impl Membership {
             let open = self.open_log().zip(self.state());
             let (log, state) = open.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
             self.require_own_cell(&state, node, "")?;
-            let proposed = log.propose(vec![Command::Drain { node, drained }], PATIENCE).await;
+            let proposed = log.propose(vec![Command::Drain { node, drained }], LOG_TIMEOUT).await;
             let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
             match replies.into_iter().next() {
                 Some(Agreed::Refused(_)) => Err(NotChanged::Unknown(node)),
@@ -126,12 +126,12 @@ impl Membership {
         };
         let stopping = || NotChanged::NotNow("the daemon stops".to_owned());
         let log = self.open_log().ok_or_else(stopping)?;
-        let mut replies = log.propose(commands.clone(), PATIENCE).await;
+        let mut replies = log.propose(commands.clone(), LOG_TIMEOUT).await;
         if matches!(replies, Err(Error::NoMajority { .. })) && !lost.is_empty() {
             let gone_on = self.go_on_without(&log, state, lost).await;
             gone_on.map_err(undecided)?;
             let log = self.open_log().ok_or_else(stopping)?;
-            replies = log.propose(commands, PATIENCE).await;
+            replies = log.propose(commands, LOG_TIMEOUT).await;
             // After a restart this node must refuse their messages at once.
             log.remember().await.map_err(|error| undecided(error.to_string()))?;
         }

@@ -9,43 +9,39 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synapse_engine_transport::cert::Request;
 use synapse_engine_transport::{Error, Keys, Trust, apply_again};
-use tokio::time::sleep;
+use synapse_wal_retry::{Failures, Schedule};
 
 use crate::admitting::ANSWER_MAX;
 use crate::endpoints::Renewal;
 use crate::messages::decode;
 
 /// The pause between two questions. A new authority waits for so long.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Renews the certificate of an endpoint for as long as it is polled. `join` are link addresses of members.
 pub fn keep_certificate(keys: Arc<Keys>, join: Vec<String>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (mut addresses, mut said) = (join.clone(), String::new());
+        let (mut addresses, mut schedule) = (join.clone(), Schedule::every(ASK_INTERVAL));
+        let mut failures = Failures::to("have this endpoint's certificate checked or renewed");
         loop {
-            match ask(&keys, &addresses).await {
-                Ok((address, request, renewal)) => {
-                    said.clear();
-                    // Asking again would have the cluster issue one certificate after the other.
-                    while let Err(error) = store(&keys, &request, &renewal) {
-                        complain(&mut said, error.to_string());
-                        sleep(ASK_EVERY).await;
-                    }
-                    addresses = vec![address];
-                    for other in join.iter().chain(&renewal.peers) {
-                        if !addresses.contains(other) {
-                            addresses.push(other.clone());
-                        }
-                    }
-                    if renewal.certificate.is_some() {
-                        tracing::info!("this endpoint has got a new certificate");
-                        // The members wait until they have seen it.
-                        continue;
+            if let Some((address, request, renewal)) = failures.note(ask(&keys, &addresses).await) {
+                // Asking again would have the cluster issue one certificate after the other.
+                while failures.note(store(&keys, &request, &renewal)).is_none() && schedule.wait().await {}
+                addresses = vec![address];
+                for other in join.iter().chain(&renewal.peers) {
+                    if !addresses.contains(other) {
+                        addresses.push(other.clone());
                     }
                 }
-                Err(why) => complain(&mut said, why),
+                if renewal.certificate.is_some() {
+                    tracing::info!("this endpoint has got a new certificate");
+                    // The members wait until they have seen it.
+                    continue;
+                }
             }
-            sleep(ASK_EVERY).await;
+            if !schedule.wait().await {
+                return;
+            }
         }
     })
 }
@@ -84,12 +80,4 @@ fn store(keys: &Keys, request: &Request, renewal: &Renewal) -> Result<(), Error>
         keys.reload()?;
     }
     Ok(())
-}
-
-/// Logs a failure once, until the reason is another one.
-fn complain(said: &mut String, why: String) {
-    if *said != why {
-        tracing::warn!(%why, "this endpoint cannot have its certificate checked or renewed; retrying");
-        *said = why;
-    }
 }

@@ -7,7 +7,7 @@ use synapse_engine_cluster::{Command, LeaseName, State};
 use synapse_engine_context::error::Error;
 use synapse_engine_identity::{CellName, Origin};
 
-use crate::membership::{Membership, PATIENCE};
+use crate::membership::{LOG_TIMEOUT, Membership};
 
 impl Membership {
     /// Afterwards [`Membership::state`] has all that was agreed before the call. It may lack much after a start.
@@ -18,10 +18,10 @@ impl Membership {
         Box::pin(async move {
             let mut opened = self.log.subscribe();
             let open = async { opened.wait_for(Option::is_some).await.ok().and_then(|log| log.clone()) };
-            let log = tokio::time::timeout(PATIENCE, open).await.ok().flatten();
+            let log = tokio::time::timeout(LOG_TIMEOUT, open).await.ok().flatten();
             let log = log.ok_or_else(|| Error::TryAgain("the metadata log is not open yet".to_owned()))?;
             if log.is_begun() {
-                log.read(PATIENCE).await.map_err(failed)?;
+                log.read(LOG_TIMEOUT).await.map_err(failed)?;
             }
             Ok(())
         })
@@ -52,7 +52,7 @@ impl Membership {
     pub fn latest(&self) -> BoxFuture<'_, Result<Arc<State>, Error>> {
         Box::pin(async move {
             let log = self.open_log().ok_or(Error::Stopping)?;
-            log.read(PATIENCE).await.map_err(failed)
+            log.read(LOG_TIMEOUT).await.map_err(failed)
         })
     }
 
@@ -81,7 +81,7 @@ impl Membership {
                 value: value.map(str::to_owned),
             };
             let log = self.open_log().ok_or(Error::Stopping)?;
-            log.propose(vec![set], PATIENCE).await.map(drop).map_err(failed)
+            log.propose(vec![set], LOG_TIMEOUT).await.map(drop).map_err(failed)
         })
     }
 }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use files::Files;
 pub(crate) use item::Item;
+use synapse_wal_retry::{Failures, Schedule, retry};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// How many batches may wait.
@@ -24,8 +25,8 @@ const WAITING_MAX: usize = 64;
 const STUCK: Duration = Duration::from_secs(10);
 
 /// How long closed files may stay locked, and the pause between two attempts to open them.
-const UNLOCKED: Duration = Duration::from_secs(5);
-const AGAIN: Duration = Duration::from_millis(20);
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A change of what is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,15 +65,10 @@ impl Disk {
     /// Opens the database in `dir`, and reads it. sled unlocks its files some time after they were closed, so an attempt
     /// that fails is repeated for a while.
     pub(crate) async fn open(dir: &Path) -> io::Result<(Disk, Stored)> {
-        let since = Instant::now();
-        loop {
-            match Disk::try_open(dir) {
-                Err(error) if error.to_string().contains("lock") && since.elapsed() < UNLOCKED => {
-                    tokio::time::sleep(AGAIN).await;
-                }
-                opened => return opened,
-            }
-        }
+        let failures = Failures::to("open the metadata log").if_lasting();
+        let schedule = Schedule::every(RETRY_DELAY).within(UNLOCK_TIMEOUT);
+        let is_locked = |error: &io::Error| error.to_string().contains("lock");
+        retry(failures, schedule, is_locked, || async { Disk::try_open(dir) }).await
     }
 
     fn try_open(dir: &Path) -> io::Result<(Disk, Stored)> {

@@ -31,7 +31,7 @@ const COMMANDS_MAX: usize = 32;
 /// The state is stored after so many entries, and as many are kept for nodes that are behind.
 const ENTRIES: u64 = 500;
 /// The pause before a proposal is tried again, if nothing is heard of a new leader before.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The metadata log of a running node.
 pub struct Metadata {
@@ -245,7 +245,7 @@ impl Metadata {
                 return Err(Error::NoMajority { waited: patience, why });
             }
             // A change of the metrics may be a new leader. If there is none, the pause ends by itself.
-            let _ = timeout(AGAIN, metrics.changed()).await;
+            let _ = timeout(RETRY_DELAY, metrics.changed()).await;
         }
     }
 
