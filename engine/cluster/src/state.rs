@@ -62,6 +62,17 @@ pub enum Reply {
     Refused(Refusal),
 }
 
+impl Reply {
+    /// Why the command was refused, if it was.
+    #[must_use]
+    pub fn refusal(self) -> Option<Refusal> {
+        match self {
+            Reply::Refused(refusal) => Some(refusal),
+            Reply::Changed | Reply::Unchanged => None,
+        }
+    }
+}
+
 impl State {
     /// Whether the cluster has been founded.
     #[must_use]

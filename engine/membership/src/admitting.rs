@@ -243,11 +243,9 @@ impl Membership {
         let Some(log) = self.open_log().filter(|_| may_found) else {
             return Ok(());
         };
-        let founding = founding(&[self.standing(self.shared.me)]).map_err(NotChanged::NotNow)?;
-        let founded = log.found(founding, LOG_TIMEOUT).await;
-        founded
-            .map(|_| ())
-            .map_err(|error| NotChanged::NotNow(error.to_string()))
+        let founding = founding(&[self.standing(self.shared.me)]).map_err(|why| NotChanged::NotNow(why.to_string()))?;
+        log.found(founding, LOG_TIMEOUT).await?;
+        Ok(())
     }
 
     /// The node that has begun the cluster gives the others its authority soon after its start.
@@ -293,7 +291,7 @@ impl Membership {
         let token = state.tokens().find(|(known, _)| **known == digest);
         let is_valid = |(_, token): &(_, &Token)| places > 0 || token.expires_at > seconds(SystemTime::now());
         let Some((_, token)) = token.filter(is_valid) else {
-            return Err(NotChanged::Refused(Refusal::NoToken.to_string()));
+            return Err(Refusal::NoToken.into());
         };
         if places == 0 {
             let outline = async { Outline::of(&self.shared.config, &sql::connect(&self.shared, "join").await?).await };
@@ -327,7 +325,7 @@ impl Membership {
         let certificate = authority.certify(&name, &request, self.shared.config.cluster.certificate_validity);
         tracing::info!(%node, "a new node has got its certificate");
         Ok(Admission::Admitted {
-            certificate: certificate.map_err(|error| NotChanged::Refused(error.to_string()))?,
+            certificate: certificate?,
             authorities: self.keys.current().authorities_pem(),
             peers: addresses(&state).into_values().collect(),
         })

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::certificates::seconds;
 use crate::membership::{LOG_TIMEOUT, Membership};
-use crate::removing::{NOT_AGREED, NotChanged};
+use crate::removing::{NOT_AGREED, NotChanged, stopping};
 
 /// How long a member may take to issue itself a new certificate.
 const RENEW_MAX: Duration = Duration::from_secs(10);
@@ -120,13 +120,14 @@ impl Membership {
     /// [`NotChanged`], also if the certificates of this cluster are of another authority.
     pub fn adopt(self: Arc<Self>, authority: Authority) -> BoxFuture<'static, Result<(), NotChanged>> {
         Box::pin(async move {
-            let refused = |why: String| NotChanged::Refused(why);
-            let (id, cluster) = authority.identify().map_err(|error| refused(error.to_string()))?;
+            let (id, cluster) = authority.identify()?;
             if cluster != self.shared.config.cluster.name {
-                return Err(refused(format!("it is the authority of the cluster {cluster}")));
+                return Err(NotChanged::Refused(format!(
+                    "it is the authority of the cluster {cluster}"
+                )));
             }
             if !self.keys.current().authorities().any(|trusted| trusted == id) {
-                return Err(refused(
+                return Err(NotChanged::Refused(
                     "this cluster's certificates were signed by another certificate authority; hint: compare \
                      `synapsectl cert list` with `openssl x509 -fingerprint -sha256 -in ca.crt`"
                         .to_owned(),
@@ -246,10 +247,7 @@ impl Membership {
     pub(crate) async fn trusting(&self) -> Result<Arc<State>, NotChanged> {
         let log = self.open_log().filter(|_| self.state().is_some());
         let log = log.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
-        let state = log
-            .read(LOG_TIMEOUT)
-            .await
-            .map_err(|error| NotChanged::NotNow(error.to_string()))?;
+        let state = log.read(LOG_TIMEOUT).await?;
         if state.commands() < Command::TRUST {
             return Err(NotChanged::Refused(
                 "some members run an earlier version; hint: upgrade them first".to_owned(),
@@ -266,17 +264,10 @@ impl Membership {
     /// Proposes commands that take effect together, and says why the first was refused.
     pub(crate) async fn decide_all(&self, commands: Vec<Command>) -> Result<(), NotChanged> {
         let log = self.open_log().ok_or_else(stopping)?;
-        let proposed = log.propose(commands, LOG_TIMEOUT).await;
-        let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
-        match replies.into_iter().next() {
-            Some(Reply::Refused(refusal)) => Err(NotChanged::Refused(refusal.to_string())),
-            Some(Reply::Changed | Reply::Unchanged) | None => Ok(()),
-        }
+        let replies = log.propose(commands, LOG_TIMEOUT).await?;
+        let refusal = replies.into_iter().next().and_then(Reply::refusal);
+        refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
     }
-}
-
-fn stopping() -> NotChanged {
-    NotChanged::NotNow("the daemon stops".to_owned())
 }
 
 /// Whom a new authority waits for: the members that do not trust it yet, after them the endpoints that have no

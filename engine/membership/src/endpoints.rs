@@ -79,10 +79,9 @@ impl Membership {
             certificate: issuing.certificate.clone(),
             key: issuing.key.0.clone(),
         };
-        let refused = |error: synapse_engine_transport::Error| NotChanged::Refused(error.to_string());
         let valid = self.shared.config.cluster.certificate_validity;
-        let pem = authority.certify(&holder.name, request, valid).map_err(refused)?;
-        let (certificate, lifetime) = describe(&pem).map_err(refused)?;
+        let pem = authority.certify(&holder.name, request, valid)?;
+        let (certificate, lifetime) = describe(&pem)?;
         let record = EndpointCertificate {
             endpoint: holder.name.node,
             certificate,

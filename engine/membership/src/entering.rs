@@ -11,6 +11,36 @@ use synapse_engine_replication::MemberChange;
 
 use crate::membership::{LOG_TIMEOUT, Membership, own_address};
 use crate::messages::{Entrant, Question, Reply};
+use crate::removing::NotChanged;
+
+/// Why a node is not made a member now. That node gets the text, and asks again.
+#[derive(Debug, thiserror::Error)]
+enum NotEntered {
+    #[error("it was removed from the cluster itself")]
+    Removed,
+    #[error("its metadata log is not open yet")]
+    LogClosed,
+    #[error("the members are not agreed yet")]
+    NotAgreed,
+    #[error("the address of {0} is not known; hint: set [cluster] advertise in its configuration")]
+    NoAddress(NodeId),
+    #[error("{0} is a member of cell {1}; hint: set [node] cell = \"{1}\", or remove that member first")]
+    OtherCell(NodeId, CellName),
+    #[error("another node {0} is linked; hint: give each node its own name, or stop the other one")]
+    NameInUse(NodeId),
+    #[error(
+        "the clock of {0} was behind when it began, so it counts as older than before; hint: correct the clock, and start the daemon with an empty data directory"
+    )]
+    ClockBehind(NodeId),
+    #[error("no majority agrees: {0}")]
+    NoMajority(String),
+    #[error("the members continue without its earlier incarnation")]
+    EarlierGivenUp,
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Log(#[from] Error),
+}
 
 impl Membership {
     /// Makes this node a member, if the cluster has a metadata log. Returns what it waits for, or `None` when it may take
@@ -50,8 +80,9 @@ impl Membership {
                 };
                 match self.ask(peer, &question, 4 * LOG_TIMEOUT).await {
                     Ok(Reply::Entered) => return Some("waits for the metadata log".to_owned()),
-                    Ok(Reply::NotNow(reason)) | Err(reason) => why = Some(format!("{}: {reason}", peer.node)),
+                    Ok(Reply::NotNow(reason)) => why = Some(format!("{}: {reason}", peer.node)),
                     Ok(reply) => why = Some(format!("{} gave an unexpected answer: {reply:?}", peer.node)),
+                    Err(error) => why = Some(format!("{}: {error}", peer.node)),
                 }
             }
             why.map(|why| format!("cannot become a member yet: {why}"))
@@ -72,51 +103,42 @@ impl Membership {
 
     /// Makes another node a member. Its certificate names it, so its earlier incarnations are lost.
     pub(crate) async fn admit(self: &Arc<Self>, node: Origin, cell: CellName, entrant: Entrant) -> Reply {
-        if self.removed.borrow().is_some() {
-            return Reply::NotNow("it was removed from the cluster itself".to_owned());
+        match self.try_admit(node, cell, entrant).await {
+            Ok(()) => Reply::Entered,
+            Err(error) => Reply::NotNow(error.to_string()),
         }
-        let Some(log) = self.open_log() else {
-            return Reply::NotNow("its metadata log is not open yet".to_owned());
-        };
-        let Some(state) = self.state() else {
-            return Reply::NotNow("the members are not agreed yet".to_owned());
-        };
-        let reached = self
-            .shared
-            .members()
-            .get(node.node)
-            .and_then(|member| member.address.clone());
-        let Some(address) = entrant.address.or(reached) else {
-            return Reply::NotNow(format!(
-                "the address of {} is not known; hint: set [cluster] advertise in its configuration",
-                node.node
-            ));
-        };
+    }
+
+    async fn try_admit(self: &Arc<Self>, node: Origin, cell: CellName, entrant: Entrant) -> Result<(), NotEntered> {
+        if self.removed.borrow().is_some() {
+            return Err(NotEntered::Removed);
+        }
+        let log = self.open_log().ok_or(NotEntered::LogClosed)?;
+        let state = self.state().ok_or(NotEntered::NotAgreed)?;
+        let members = self.shared.members();
+        let reached = members.get(node.node).and_then(|member| member.address.clone());
         let profile = Profile {
-            address,
+            address: entrant.address.or(reached).ok_or(NotEntered::NoAddress(node.node))?,
             commands: entrant.commands,
         };
-        let steps = match entry(&state, &self.post.linked(), (node, cell), profile) {
-            Ok(steps) => steps,
-            Err(why) => return Reply::NotNow(why),
-        };
+        let steps = entry(&state, &self.post.linked(), (node, cell), profile)?;
         match log.propose(steps, LOG_TIMEOUT).await {
-            Ok(replies) => match replies.into_iter().find_map(refused) {
-                Some(why) => Reply::NotNow(why),
-                None => Reply::Entered,
-            },
+            Ok(replies) => {
+                let refusal = replies.into_iter().find_map(Agreed::refusal);
+                refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+            }
             Err(Error::NoMajority { why, .. }) => {
                 // The others have all that was agreed, as long as they are at least half of the members.
                 let count = state.origins().count();
                 if 2 * (count - 1) < count {
-                    return Reply::NotNow(format!("no majority agrees: {why}"));
+                    return Err(NotEntered::NoMajority(why));
                 }
                 match self.go_on_without(&log, &state, &[node.node].into()).await {
-                    Ok(()) => Reply::NotNow("the members continue without its earlier incarnation".to_owned()),
-                    Err(reason) => Reply::NotNow(format!("no majority agrees: {why}; {reason}")),
+                    Ok(()) => Err(NotEntered::EarlierGivenUp),
+                    Err(reason) => Err(NotEntered::NoMajority(format!("{why}; {reason}"))),
                 }
             }
-            Err(error) => Reply::NotNow(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -126,17 +148,14 @@ impl Membership {
         log: &Arc<Metadata>,
         state: &State,
         lost: &BTreeSet<NodeId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), NotChanged> {
         let rest: BTreeSet<Origin> = state.origins().filter(|member| !lost.contains(&member.node)).collect();
-        let furthest = log
-            .furthest(&rest, LOG_TIMEOUT)
-            .await
-            .map_err(|error| error.to_string())?;
+        let furthest = log.furthest(&rest, LOG_TIMEOUT).await?;
         if furthest != self.shared.me {
-            return Err(format!(
+            return Err(NotChanged::NotNow(format!(
                 "only {} can go on without them, so ask that node",
                 furthest.node
-            ));
+            )));
         }
         tracing::warn!(
             ?lost,
@@ -146,28 +165,27 @@ impl Membership {
         self.log.send_replace(None);
         log.close().await;
         let gone_on = go_on_with(&self.dir(), self.shared.me, &rest).await;
-        self.reopen().await.map_err(|error| error.to_string())?;
-        gone_on.map_err(|error| error.to_string())
+        let reopened = self.reopen().await;
+        reopened.map_err(|error| NotChanged::NotNow(error.to_string()))?;
+        Ok(gone_on?)
     }
 }
 
-/// The steps that make a node a member. `linked` are the nodes that have a link now. The error says why it cannot be one.
+/// The steps that make a node a member. `linked` are the nodes that have a link now.
 fn entry(
     state: &State,
     linked: &[Origin],
     (node, cell): (Origin, CellName),
     profile: Profile,
-) -> Result<Vec<Command>, String> {
+) -> Result<Vec<Command>, NotEntered> {
     let name = node.node;
     if let Some(other) = state.cell_of(name).filter(|other| *other != cell) {
-        return Err(format!(
-            "{name} is a member of cell {other}; hint: set [node] cell = \"{other}\", or remove that member first"
-        ));
+        return Err(NotEntered::OtherCell(name, other));
     }
     // The log would refuse it too, but a member that knows no cells cannot even read the command.
     let has_cells = state.cells().count() > 1;
     if (has_cells || !cell.is_main()) && state.commands().min(profile.commands) < Command::CELLS {
-        return Err(Refusal::CellsUnknown.to_string());
+        return Err(Refusal::CellsUnknown.into());
     }
     let earlier = state
         .members(cell)
@@ -175,28 +193,16 @@ fn entry(
         .find(|member| member.node == name && *member != node);
     if let Some(earlier) = earlier {
         if linked.contains(&earlier) {
-            return Err(format!(
-                "another node {name} is linked; hint: give each node its own name, or stop the other one"
-            ));
+            return Err(NotEntered::NameInUse(name));
         }
         if node < earlier {
-            return Err(format!(
-                "the clock of {name} was behind when it began, so it counts as older than before; hint: correct the clock, and start the daemon with an empty data directory"
-            ));
+            return Err(NotEntered::ClockBehind(name));
         }
     }
     let remove = earlier.map(|earlier| Command::Member(MemberChange::Remove(earlier)));
     let join = Command::join(node, cell);
     let describe = Command::Describe { node: name, profile };
     Ok(remove.into_iter().chain([join, describe]).collect())
-}
-
-fn refused(agreed: Agreed) -> Option<String> {
-    if let Agreed::Refused(refusal) = agreed {
-        Some(refusal.to_string())
-    } else {
-        None
-    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! The metadata log of a running daemon, and what follows from it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::reconfiguration::Carryover;
@@ -30,7 +30,7 @@ use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
 use crate::past::Past;
 use crate::presence::{Health, Presence, TICK};
-use crate::respondents::{Respondents, Subject};
+use crate::respondents::{Respondents, Subject, Unanswered};
 
 /// How long a decision of the cluster may take. A new leader is chosen within that time.
 pub(crate) const LOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -370,11 +370,12 @@ impl Membership {
         }
     }
 
-    /// Asks a node. The error says why there is no answer.
-    pub(crate) async fn ask(&self, to: Origin, question: &Question, patience: Duration) -> Result<Reply, String> {
+    /// Asks a node.
+    pub(crate) async fn ask(&self, to: Origin, question: &Question, patience: Duration) -> Result<Reply, Unanswered> {
         let asked = timeout(patience, self.post.ask(to, &encode(question))).await;
-        let answer = asked.map_err(|_| format!("{to} has not answered"))??;
-        decode(&answer).ok_or_else(|| format!("the answer of {to} cannot be read"))
+        let answer = asked.map_err(|_| Unanswered::Silent(to))?;
+        let answer = answer.map_err(Unanswered::Unreachable)?;
+        decode(&answer).ok_or(Unanswered::Unreadable(to))
     }
 
     /// What this node says of itself to `asker`.
@@ -508,14 +509,15 @@ impl fmt::Debug for LogCarrier {
 }
 
 impl Carrier for LogCarrier {
-    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>> {
+    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, io::Result<Vec<u8>>> {
         Box::pin(async move {
-            let membership = self.0.upgrade().ok_or("the daemon stops")?;
-            match membership.ask(to, &Question::Log(message), 2 * LOG_TIMEOUT).await? {
+            let membership = self.0.upgrade().ok_or_else(|| io::Error::other("the daemon stops"))?;
+            let reply = membership.ask(to, &Question::Log(message), 2 * LOG_TIMEOUT).await;
+            match reply.map_err(io::Error::other)? {
                 Reply::Log(answer) => Ok(answer),
-                Reply::NotNow(why) => Err(why),
+                Reply::NotNow(why) => Err(io::Error::other(why)),
                 reply @ (Reply::Standing(_) | Reply::Entered | Reply::Unknown) => {
-                    Err(format!("{to} gave an unexpected answer: {reply:?}"))
+                    Err(io::Error::other(format!("{to} gave an unexpected answer: {reply:?}")))
                 }
             }
         })

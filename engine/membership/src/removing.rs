@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::{Command, Reply as Agreed, State};
+use synapse_engine_cluster::{Command, Refusal, Reply as Agreed, State};
 use synapse_engine_context::error::AskError;
 use synapse_engine_context::messages::{Answer, Request};
 use synapse_engine_identity::{NodeId, Origin};
@@ -23,7 +23,7 @@ const SEND_MAX: Duration = Duration::from_secs(20);
 pub(crate) const NOT_AGREED: &str =
     "the members are not agreed yet: some nodes run an older version, or have never been linked";
 
-/// Why a member was not removed or drained.
+/// Why the members, or their certificates, were not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotChanged {
     /// No member has this name.
@@ -35,6 +35,29 @@ pub enum NotChanged {
     /// It may be possible later.
     #[error("{0}")]
     NotNow(String),
+}
+
+impl From<Error> for NotChanged {
+    fn from(error: Error) -> Self {
+        NotChanged::NotNow(error.to_string())
+    }
+}
+
+impl From<Refusal> for NotChanged {
+    fn from(refusal: Refusal) -> Self {
+        NotChanged::Refused(refusal.to_string())
+    }
+}
+
+/// A certificate, a key or a request that cannot be used is no better later.
+impl From<synapse_engine_transport::Error> for NotChanged {
+    fn from(error: synapse_engine_transport::Error) -> Self {
+        NotChanged::Refused(error.to_string())
+    }
+}
+
+pub(crate) fn stopping() -> NotChanged {
+    NotChanged::NotNow("the daemon stops".to_owned())
 }
 
 impl Membership {
@@ -92,11 +115,10 @@ impl Membership {
             let open = self.open_log().zip(self.state());
             let (log, state) = open.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
             self.require_own_cell(&state, node, "")?;
-            let proposed = log.propose(vec![Command::Drain { node, drained }], LOG_TIMEOUT).await;
-            let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
-            match replies.into_iter().next() {
-                Some(Agreed::Refused(_)) => Err(NotChanged::Unknown(node)),
-                Some(Agreed::Changed | Agreed::Unchanged) | None => Ok(()),
+            let replies = log.propose(vec![Command::Drain { node, drained }], LOG_TIMEOUT).await?;
+            match replies.into_iter().find_map(Agreed::refusal) {
+                Some(_) => Err(NotChanged::Unknown(node)),
+                None => Ok(()),
             }
         })
     }
@@ -119,12 +141,11 @@ impl Membership {
     ) -> Result<(), NotChanged> {
         let remove = |member: &Origin| Command::Member(MemberChange::Remove(*member));
         let commands: Vec<Command> = members.iter().map(remove).collect();
-        let undecided = |why| {
+        let undecided = |why: NotChanged| {
             NotChanged::NotNow(format!(
                 "{why}; the removal can still take effect when a majority is back; hint: name all lost nodes in one command"
             ))
         };
-        let stopping = || NotChanged::NotNow("the daemon stops".to_owned());
         let log = self.open_log().ok_or_else(stopping)?;
         let mut replies = log.propose(commands.clone(), LOG_TIMEOUT).await;
         if matches!(replies, Err(Error::NoMajority { .. })) && !lost.is_empty() {
@@ -133,14 +154,11 @@ impl Membership {
             let log = self.open_log().ok_or_else(stopping)?;
             replies = log.propose(commands, LOG_TIMEOUT).await;
             // After a restart this node must refuse their messages at once.
-            log.remember().await.map_err(|error| undecided(error.to_string()))?;
+            log.remember().await.map_err(|error| undecided(error.into()))?;
         }
-        let replies = replies.map_err(|error| undecided(error.to_string()))?;
-        let refused = replies.into_iter().find_map(|reply| match reply {
-            Agreed::Refused(refusal) => Some(refusal.to_string()),
-            Agreed::Changed | Agreed::Unchanged => None,
-        });
-        refused.map_or(Ok(()), |refusal| Err(NotChanged::Refused(refusal)))
+        let replies = replies.map_err(|error| undecided(error.into()))?;
+        let refusal = replies.into_iter().find_map(Agreed::refusal);
+        refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
     /// Has a running node refuse writes, and waits until this node holds all that it has committed.

@@ -18,6 +18,17 @@ use crate::messages::decode;
 /// The pause between two questions. A new authority waits for so long.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Why no member has checked the certificate.
+#[derive(Debug, thiserror::Error)]
+enum NotChecked {
+    #[error(transparent)]
+    Request(#[from] Error),
+    #[error("{address}: {why}")]
+    Member { address: String, why: String },
+    #[error("no address of a member is known")]
+    NoAddress,
+}
+
 /// Renews the certificate of an endpoint for as long as it is polled. `join` are link addresses of members.
 pub fn keep_certificate(keys: Arc<Keys>, join: Vec<String>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
@@ -47,8 +58,8 @@ pub fn keep_certificate(keys: Arc<Keys>, join: Vec<String>) -> BoxFuture<'static
 }
 
 /// Asks one member after the other. Returns the address of the first that answers, or what the first has failed with.
-async fn ask(keys: &Keys, addresses: &[String]) -> Result<(String, Request, Renewal), String> {
-    let request = Request::new().map_err(|error| error.to_string())?;
+async fn ask(keys: &Keys, addresses: &[String]) -> Result<(String, Request, Renewal), NotChecked> {
+    let request = Request::new()?;
     let (shown, mut failure) = (keys.current(), None);
     for address in addresses {
         let answer = apply_again(address, &shown, request.der.clone().into(), ANSWER_MAX).await;
@@ -62,9 +73,10 @@ async fn ask(keys: &Keys, addresses: &[String]) -> Result<(String, Request, Rene
             ),
             Err(error) => error.to_string(),
         };
-        failure = failure.or(Some(format!("{address}: {why}")));
+        let address = address.clone();
+        failure.get_or_insert(NotChecked::Member { address, why });
     }
-    Err(failure.unwrap_or_default())
+    Err(failure.unwrap_or(NotChecked::NoAddress))
 }
 
 /// The authorities come first: the new certificate may be of a new one.

@@ -57,9 +57,15 @@ pub struct Malformed(Box<dyn std::error::Error + Send + Sync>);
 /// Why a request has got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
-    /// The link has failed, or the node is silent.
+    /// There is no link, or it has failed.
     #[error("{0}")]
     Unreachable(String),
+    /// The node is silent.
+    #[error("{0} has not answered")]
+    Silent(Origin),
+    /// Its answer is of a later version.
+    #[error("the answer of {0} cannot be read")]
+    Unreadable(Origin),
     /// The text of the respondent's error.
     #[error("{0}")]
     Failed(String),
@@ -92,11 +98,7 @@ impl Membership {
             Subject::Shards => Question::Shards(bytes.into()),
             Subject::Audit => Question::Audit(bytes),
         };
-        match self
-            .ask(to, &question, patience)
-            .await
-            .map_err(Unanswered::Unreachable)?
-        {
+        match self.ask(to, &question, patience).await? {
             Reply::Log(response) => Ok(Response(response, PhantomData)),
             Reply::NotNow(why) => Err(Unanswered::Failed(why)),
             Reply::Standing(_) | Reply::Entered | Reply::Unknown => Err(Unanswered::Unknown(to.node)),

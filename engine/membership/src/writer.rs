@@ -22,7 +22,7 @@ impl Membership {
     pub fn agree(&self, command: Command) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             self.found_alone().await.map_err(|error| error.to_string())?;
-            self.decide(command).await.map(drop).map_err(|error| error.to_string())
+            self.decide(command).await.map_err(|error| error.to_string())
         })
     }
 

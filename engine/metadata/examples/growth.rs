@@ -21,8 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Nobody;
 
 impl Carrier for Nobody {
-    fn carry(&self, to: Origin, _message: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>> {
-        Box::pin(async move { Err(format!("there is no {to}")) })
+    fn carry(&self, to: Origin, _message: Vec<u8>) -> BoxFuture<'_, std::io::Result<Vec<u8>>> {
+        Box::pin(async move { Err(std::io::Error::other(format!("there is no {to}"))) })
     }
 }
 

@@ -231,7 +231,7 @@ impl Metadata {
                 why = match timeout_at(deadline, asked).await {
                     Ok(Ok(answer @ (Answer::NotLeader | Answer::Failed(_)))) => refusal(leader, answer),
                     Ok(Ok(answer)) => return Ok(answer),
-                    Ok(Err(reason)) => reason,
+                    Ok(Err(error)) => error.to_string(),
                     Err(_) => format!("{leader} has not answered"),
                 };
             }
@@ -285,7 +285,7 @@ impl Metadata {
                     continue;
                 }
                 Ok(Ok(answer)) => refusal(node, answer),
-                Ok(Err(why)) => format!("{node}: {why}"),
+                Ok(Err(error)) => format!("{node}: {error}"),
                 Err(_) => format!("{node} has not answered"),
             };
             return Err(Error::NoMajority { waited: patience, why });

@@ -22,7 +22,7 @@ use crate::types::{Types, Voter};
 pub trait Carrier: Debug + Send + Sync + 'static {
     /// Hands a message to [`Metadata::answer`](crate::Metadata::answer) on another node, and returns the answer. The
     /// error says why there is none.
-    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>>;
+    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, io::Result<Vec<u8>>>;
 }
 
 /// What one node asks of another.
@@ -78,9 +78,9 @@ pub(crate) struct Peers(pub(crate) Arc<dyn Carrier>);
 
 impl Peers {
     /// Asks another node. The error says why there is no answer.
-    pub(crate) async fn ask(&self, to: Voter, message: Message) -> Result<Answer, String> {
+    pub(crate) async fn ask(&self, to: Voter, message: Message) -> io::Result<Answer> {
         let answer = self.0.carry(to.0, encode(&Letter { to, message })).await?;
-        postcard::from_bytes(&answer).map_err(|error| format!("its answer cannot be read: {error}"))
+        postcard::from_bytes(&answer).map_err(|error| io::Error::other(format!("its answer cannot be read: {error}")))
     }
 }
 
@@ -103,17 +103,16 @@ pub(crate) struct Peer {
 type Asked<T, E> = Result<T, RPCError<Voter, EmptyNode, RaftError<Voter, E>>>;
 
 impl Peer {
-    /// Asks the node, and takes the answer apart.
-    async fn ask<T>(&self, message: Message, expected: impl FnOnce(Answer) -> Option<T>) -> Result<T, Unreachable> {
-        let why = match self.peers.ask(self.target, message).await {
-            Ok(Answer::Failed(why)) | Err(why) => why,
-            Ok(answer) => match expected(answer) {
-                Some(answer) => return Ok(answer),
-                None => "it gave an unexpected answer".to_owned(),
-            },
-        };
-        Err(Unreachable::new(&io::Error::other(why)))
+    async fn ask(&self, message: Message) -> Result<Answer, Unreachable> {
+        match self.peers.ask(self.target, message).await {
+            Ok(Answer::Failed(why)) => Err(Unreachable::new(&io::Error::other(why))),
+            answer => answer.map_err(|error| Unreachable::new(&error)),
+        }
     }
+}
+
+fn unexpected() -> Unreachable {
+    Unreachable::new(&io::Error::other("it gave an unexpected answer"))
 }
 
 impl RaftNetwork<Types> for Peer {
@@ -122,14 +121,10 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Asked<AppendEntriesResponse<Voter>, openraft::error::Infallible> {
-        let appended = |answer| {
-            if let Answer::Appended(response) = answer {
-                Some(response)
-            } else {
-                None
-            }
+        let Answer::Appended(response) = self.ask(Message::Append(request)).await? else {
+            return Err(unexpected().into());
         };
-        Ok(self.ask(Message::Append(request), appended).await?)
+        Ok(response)
     }
 
     async fn vote(
@@ -137,14 +132,10 @@ impl RaftNetwork<Types> for Peer {
         request: VoteRequest<Voter>,
         _: RPCOption,
     ) -> Asked<VoteResponse<Voter>, openraft::error::Infallible> {
-        let voted = |answer| {
-            if let Answer::Voted(response) = answer {
-                Some(response)
-            } else {
-                None
-            }
+        let Answer::Voted(response) = self.ask(Message::Vote(request)).await? else {
+            return Err(unexpected().into());
         };
-        Ok(self.ask(Message::Vote(request), voted).await?)
+        Ok(response)
     }
 
     /// States go out whole, by [`full_snapshot`](RaftNetwork::full_snapshot).
@@ -169,16 +160,13 @@ impl RaftNetwork<Types> for Peer {
             meta: snapshot.meta,
             state: Cursor::into_inner(*snapshot.snapshot),
         };
-        let taken = |answer| {
-            if let Answer::Taken(response) = answer {
-                Some(response)
-            } else {
-                None
-            }
+        let answer = tokio::select! {
+            closed = cancel => return Err(closed.into()),
+            answer = self.ask(message) => answer?,
         };
-        tokio::select! {
-            closed = cancel => Err(closed.into()),
-            response = self.ask(message, taken) => Ok(response?),
-        }
+        let Answer::Taken(response) = answer else {
+            return Err(unexpected().into());
+        };
+        Ok(response)
     }
 }

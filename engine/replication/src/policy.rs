@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{InvalidNodeId, NodeId};
 
 /// A table's conflict policy. Text form: words in any order, as in `merge counter(stock) update-wins`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,36 @@ pub enum Deletes {
 )]
 pub struct InvalidPolicy {
     text: String,
-    wrong: String,
+    wrong: Mistake,
+}
+
+/// What is wrong with the text of a policy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Mistake {
+    #[error("it is empty")]
+    Empty,
+    #[error("a closing parenthesis is missing")]
+    Unclosed,
+    #[error("({0}) names nothing between two commas")]
+    EmptyArgument(String),
+    #[error("it names two orders")]
+    TwoOrders,
+    #[error("it has two rules for deletes")]
+    TwoRulesForDeletes,
+    #[error(transparent)]
+    Node(#[from] InvalidNodeId),
+    #[error("it names {0} twice")]
+    NodeTwice(NodeId),
+    #[error("{0:?} is no schema.function in lower case")]
+    Function(String),
+    #[error("{0} wants names in parentheses")]
+    NoArguments(String),
+    #[error("{0:?} does not belong there")]
+    Misplaced(String),
+    #[error("error stands alone")]
+    BesideError,
+    #[error("custom goes with delete-wins or update-wins only")]
+    BesideCustom,
 }
 
 impl Policy {
@@ -165,14 +194,14 @@ impl FromStr for Policy {
     type Err = InvalidPolicy;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let wrong = |wrong: String| InvalidPolicy {
+        let wrong = |wrong| InvalidPolicy {
             text: text.chars().take(200).collect(),
             wrong,
         };
         let mut words = Words::default();
         let mut rest = text.trim_start();
         if rest.is_empty() {
-            return Err(wrong("it is empty".to_owned()));
+            return Err(wrong(Mistake::Empty));
         }
         while !rest.is_empty() {
             let end = rest.find(|c: char| c.is_whitespace() || c == '(').unwrap_or(rest.len());
@@ -186,16 +215,14 @@ impl FromStr for Policy {
 }
 
 /// The arguments in parentheses that `text` begins with, if it does, and what follows them.
-fn arguments(text: &str) -> Result<(Option<Vec<&str>>, &str), String> {
+fn arguments(text: &str) -> Result<(Option<Vec<&str>>, &str), Mistake> {
     let Some(inside) = text.trim_start().strip_prefix('(') else {
         return Ok((None, text));
     };
-    let Some((inside, after)) = inside.split_once(')') else {
-        return Err("a closing parenthesis is missing".to_owned());
-    };
+    let (inside, after) = inside.split_once(')').ok_or(Mistake::Unclosed)?;
     let given: Vec<&str> = inside.split(',').map(str::trim).collect();
     if given.iter().any(|argument| argument.is_empty()) {
-        return Err(format!("({inside}) names nothing between two commas"));
+        return Err(Mistake::EmptyArgument(inside.to_owned()));
     }
     Ok((Some(given), after))
 }
@@ -215,23 +242,22 @@ fn is_qualified(function: &str) -> bool {
 }
 
 impl Words {
-    fn take(&mut self, name: &str, given: Option<Vec<&str>>) -> Result<(), String> {
+    fn take(&mut self, name: &str, given: Option<Vec<&str>>) -> Result<(), Mistake> {
         let order = |this: &mut Self, order| match this.order.replace(order) {
             None => Ok(()),
-            Some(_) => Err("it names two orders".to_owned()),
+            Some(_) => Err(Mistake::TwoOrders),
         };
         let deletes = |this: &mut Self, deletes| match this.deletes.replace(deletes) {
             None => Ok(()),
-            Some(_) => Err("it has two rules for deletes".to_owned()),
+            Some(_) => Err(Mistake::TwoRulesForDeletes),
         };
         match (name, given) {
             ("last-write-wins", None) => order(self, Order::LastWriteWins),
             ("first-write-wins", None) => order(self, Order::FirstWriteWins),
             ("priority", Some(names)) => {
-                let nodes: Result<Vec<NodeId>, _> = names.iter().map(|name| name.parse()).collect();
-                let nodes = nodes.map_err(|error| error.to_string())?;
+                let nodes: Vec<NodeId> = names.into_iter().map(str::parse).collect::<Result<_, _>>()?;
                 match nodes.iter().enumerate().find(|(at, node)| nodes[..*at].contains(node)) {
-                    Some((_, twice)) => Err(format!("it names {twice} twice")),
+                    Some((_, twice)) => Err(Mistake::NodeTwice(*twice)),
                     None => order(self, Order::Priority(nodes)),
                 }
             }
@@ -252,26 +278,26 @@ impl Words {
                 self.function = is_qualified(name).then(|| name.to_owned());
                 match self.function {
                     Some(_) => Ok(()),
-                    None => Err(format!("{name:?} is no schema.function in lower case")),
+                    None => Err(Mistake::Function(name.to_owned())),
                 }
             }
             ("error", None) => {
                 self.error = true;
                 Ok(())
             }
-            ("priority" | "counter" | "custom", None) => Err(format!("{name} wants names in parentheses")),
-            (_, _) => Err(format!("{name:?} does not belong there")),
+            ("priority" | "counter" | "custom", None) => Err(Mistake::NoArguments(name.to_owned())),
+            (_, _) => Err(Mistake::Misplaced(name.to_owned())),
         }
     }
 
-    fn policy(self) -> Result<Policy, String> {
+    fn policy(self) -> Result<Policy, Mistake> {
         let deletes = self.deletes.unwrap_or(Deletes::InOrder);
         let ordered = self.order.is_some() || self.merge || !self.counters.is_empty();
         match (self.error, self.function) {
             (true, None) if !ordered && self.deletes.is_none() => Ok(Policy::Error),
-            (true, _) => Err("error stands alone".to_owned()),
+            (true, _) => Err(Mistake::BesideError),
             (false, Some(function)) if !ordered => Ok(Policy::Custom { function, deletes }),
-            (false, Some(_)) => Err("custom goes with delete-wins or update-wins only".to_owned()),
+            (false, Some(_)) => Err(Mistake::BesideCustom),
             (false, None) => Ok(Policy::Order {
                 order: self.order.unwrap_or(Order::LastWriteWins),
                 merge: self.merge,

@@ -42,13 +42,29 @@ fn a_node_that_begins_again_takes_the_place_of_its_earlier_life_and_may_ask_twic
 fn a_second_node_of_the_same_name_does_not_push_out_the_first() {
     let refused = |node, linked: &[Origin]| entry(&two(), linked, (node, CellName::MAIN), profile()).unwrap_err();
     let running = [life("n1", 5), life("n2", 5)];
-    assert!(refused(life("n2", 6), &running).starts_with("another node n2 is linked"));
-    assert!(refused(life("n2", 4), &[]).starts_with("the clock of n2 was behind"));
+    assert!(
+        refused(life("n2", 6), &running)
+            .to_string()
+            .starts_with("another node n2 is linked")
+    );
+    assert!(
+        refused(life("n2", 4), &[])
+            .to_string()
+            .starts_with("the clock of n2 was behind")
+    );
 }
 
 #[test]
 fn no_command_is_proposed_that_a_member_cannot_read_and_no_member_is_replaced_from_another_cell() {
     let refused = |node| entry(&two(), &[], (node, "b".parse().unwrap()), profile()).unwrap_err();
-    assert!(refused(life("n3", 6)).starts_with("not all members know cells"));
-    assert!(refused(life("n2", 6)).starts_with("n2 is a member of cell main"));
+    assert!(
+        refused(life("n3", 6))
+            .to_string()
+            .starts_with("not all members know cells")
+    );
+    assert!(
+        refused(life("n2", 6))
+            .to_string()
+            .starts_with("n2 is a member of cell main")
+    );
 }

@@ -53,7 +53,7 @@ fn the_log_begins_only_when_all_agree_on_who_they_are() {
     let refused = |change: fn(&mut Vec<Standing>)| {
         let mut nodes = three();
         change(&mut nodes);
-        founding(&nodes).unwrap_err()
+        founding(&nodes).unwrap_err().to_string()
     };
     assert_eq!(
         refused(|nodes| nodes[1].founded = true),

@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
@@ -28,18 +29,18 @@ struct Wire {
 }
 
 impl Carrier for Wire {
-    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>> {
+    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, io::Result<Vec<u8>>> {
         Box::pin(async move {
             let is_cut = |node| self.net.cut.lock().unwrap().contains(node);
             if is_cut(&self.from) || is_cut(&to) {
-                return Err("the network is cut".to_owned());
+                return Err(io::Error::other("the network is cut"));
             }
             let round_trip = *self.net.round_trip.lock().unwrap();
             if !round_trip.is_zero() {
                 tokio::time::sleep(round_trip).await;
             }
             let node = self.net.nodes.lock().unwrap().get(&to).cloned();
-            let node = node.ok_or("it does not run")?;
+            let node = node.ok_or_else(|| io::Error::other("it does not run"))?;
             Ok(node.answer(&message).await)
         })
     }
