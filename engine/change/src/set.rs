@@ -6,7 +6,7 @@ use crate::Relation;
 use crate::view::{Change, Old, Value};
 
 /// The kind of a change, and which tuples it has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, strum::FromRepr)]
 #[repr(u8)]
 pub enum OpCode {
     /// One tuple: the new row.
@@ -31,17 +31,7 @@ impl OpCode {
     /// The code for a number, if it is one.
     #[must_use]
     pub const fn from_u8(code: u8) -> Option<OpCode> {
-        Some(match code {
-            0 => OpCode::Insert,
-            1 => OpCode::Update,
-            2 => OpCode::UpdateOldKey,
-            3 => OpCode::UpdateOldFull,
-            4 => OpCode::DeleteKey,
-            5 => OpCode::DeleteFull,
-            6 => OpCode::Truncate,
-            7 => OpCode::TruncateRestart,
-            _ => return None,
-        })
+        Self::from_repr(code)
     }
 
     /// How many tuples a change of this kind has.
@@ -56,7 +46,7 @@ impl OpCode {
 }
 
 /// The form in which a value is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, strum::FromRepr)]
 #[repr(u8)]
 pub enum ValueTag {
     /// SQL NULL.
@@ -73,13 +63,7 @@ impl ValueTag {
     /// The tag for a number, if it is one.
     #[must_use]
     pub const fn from_u8(tag: u8) -> Option<ValueTag> {
-        Some(match tag {
-            0 => ValueTag::Null,
-            1 => ValueTag::Unchanged,
-            2 => ValueTag::Text,
-            3 => ValueTag::Binary,
-            _ => return None,
-        })
+        Self::from_repr(tag)
     }
 }
 

@@ -1,20 +1,12 @@
 //! Tokens with which new nodes join.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin};
 
 /// The digest of a join token, 64 hexadecimal digits. The token itself is in no log and on no disk.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(transparent)]
 pub struct TokenDigest(pub String);
-
-impl fmt::Display for TokenDigest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
 
 /// What a join token allows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,6 @@
 //! Which authorities certify the nodes, and what became of their certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{Fingerprint, NodeId};
@@ -9,15 +8,10 @@ use synapse_engine_identity::{Fingerprint, NodeId};
 use crate::Refusal;
 
 /// A text that is not shown: a key.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("Secret")]
 #[serde(transparent)]
 pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret")
-    }
-}
 
 /// An authority whose key the members have. So each of them can renew its own certificate, and certify new nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 use std::borrow::Cow;
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +11,12 @@ const MAIN: &str = "main";
 
 /// The name of a cell: a group of nodes that hold the same rows. It is written like the name of a node. `main` is the
 /// default, and sorts first.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, derive_more::Debug,
+)]
 #[serde(try_from = "String", into = "String")]
+#[debug("{self}")]
+#[display("{}", self.as_str())]
 pub struct CellName(Option<NodeId>);
 
 /// The text is not a valid name of a cell.
@@ -57,18 +61,6 @@ impl TryFrom<String> for CellName {
 impl From<CellName> for String {
     fn from(cell: CellName) -> Self {
         cell.as_str().to_owned()
-    }
-}
-
-impl fmt::Display for CellName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-impl fmt::Debug for CellName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -1,15 +1,17 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 /// The name of a node: 1 to 24 of `a-z`, `0-9` and `_`, a letter first, so that it can stand unquoted in names of
 /// slots and origins. A small value that is copied.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, Display, derive_more::Debug)]
 #[serde(try_from = "String", into = "String")]
+#[debug("{self}")]
+#[display("{}", self.as_str())]
 pub struct NodeId {
     bytes: [u8; NodeId::LENGTH_MAX],
 }
@@ -61,18 +63,6 @@ impl JsonSchema for NodeId {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({ "type": "string", "pattern": "^[a-z][a-z0-9_]{0,23}$" })
-    }
-}
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-impl fmt::Debug for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -1,6 +1,6 @@
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use synapse_wal_types::Lsn;
 
@@ -13,7 +13,9 @@ use crate::NodeId;
 pub struct Incarnation(pub u32);
 
 /// One unbroken line of WAL: a node and an incarnation. Text form `n1:1795000000`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, derive_more::Debug)]
+#[debug("{self}")]
+#[display("{node}:{}", incarnation.0)]
 pub struct Origin {
     /// The node.
     pub node: NodeId,
@@ -21,38 +23,16 @@ pub struct Origin {
     pub incarnation: Incarnation,
 }
 
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.node, self.incarnation.0)
-    }
-}
-
-impl fmt::Debug for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
 /// One committed transaction: where it was made and the end of its commit record there. Text form
 /// `n1:1795000000@0/16B3748`. Ordered within an origin by commit; across origins the order means nothing.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, derive_more::Debug)]
+#[debug("{self}")]
+#[display("{origin}@{lsn}")]
 pub struct TxnId {
     /// Where it was made.
     pub origin: Origin,
     /// End of its commit record (pgoutput's end LSN).
     pub lsn: Lsn,
-}
-
-impl fmt::Display for TxnId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.origin, self.lsn)
-    }
-}
-
-impl fmt::Debug for TxnId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }
 
 /// The text is not a valid origin or transaction.

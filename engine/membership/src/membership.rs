@@ -44,6 +44,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const VOTER_AWAY_MAX: Duration = Duration::from_secs(30);
 
 /// What this node knows of the cluster, and its part in what the cluster agrees on.
+#[derive(derive_more::Debug)]
+#[debug("Membership {{ post: {post:?}, .. }}")]
 pub struct Membership {
     pub(crate) shared: Arc<Shared>,
     /// The certificate of this node.
@@ -70,14 +72,6 @@ pub struct Membership {
     pub(crate) alike: Alike,
     pub(crate) past: Past,
     pub(crate) respondents: Respondents,
-}
-
-impl fmt::Debug for Membership {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Membership")
-            .field("post", &self.post)
-            .finish_non_exhaustive()
-    }
 }
 
 /// An operator says by `failover-after` how far the nodes may be from each other.
@@ -500,13 +494,8 @@ impl Addressee for Membership {
 }
 
 /// Carries messages of the log over the links.
+#[derive(Debug)]
 struct LogCarrier(Weak<Membership>);
-
-impl fmt::Debug for LogCarrier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LogCarrier")
-    }
-}
 
 impl Carrier for LogCarrier {
     fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, io::Result<Vec<u8>>> {

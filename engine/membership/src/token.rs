@@ -14,13 +14,15 @@ use synapse_engine_transport::ClusterName;
 const MARK: &str = "synapse1-";
 
 /// All that a new node needs to find the cluster, to recognise it, and to be let in once.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 pub struct JoinToken {
     /// The cluster.
     pub cluster: ClusterName,
     /// Where its members are reached.
     pub addresses: Vec<String>,
+    #[debug(skip)]
     authorities: Vec<[u8; 32]>,
+    #[debug(skip)]
     secret: [u8; 16],
 }
 
@@ -64,16 +66,6 @@ impl JoinToken {
 /// What the members know of a secret.
 pub(crate) fn digest(secret: [u8; 16]) -> TokenDigest {
     TokenDigest(blake3::hash(&secret).to_hex().to_string())
-}
-
-/// Does not show the secret.
-impl fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinToken")
-            .field("cluster", &self.cluster)
-            .field("addresses", &self.addresses)
-            .finish_non_exhaustive()
-    }
 }
 
 impl fmt::Display for JoinToken {

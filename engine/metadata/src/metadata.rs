@@ -34,6 +34,8 @@ const ENTRIES: u64 = 500;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The metadata log of a running node.
+#[derive(derive_more::Debug)]
+#[debug("Metadata {{ me: {me}, .. }}")]
 pub struct Metadata {
     me: Voter,
     timing: Timing,
@@ -44,12 +46,6 @@ pub struct Metadata {
     peers: Peers,
     proposals: mpsc::Sender<Proposal>,
     away: watch::Sender<BTreeSet<NodeId>>,
-}
-
-impl fmt::Debug for Metadata {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Metadata").field("me", &self.me).finish_non_exhaustive()
-    }
 }
 
 /// How far the log of one node has come.

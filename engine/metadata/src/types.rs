@@ -1,8 +1,6 @@
 //! What openraft is used with.
 
-use std::fmt;
 use std::io::Cursor;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::{Command, Reply};
@@ -28,7 +26,10 @@ pub(crate) struct Replies(pub(crate) Vec<Reply>);
 
 /// A member of the Raft group: a node in one incarnation. A node that has lost its disk takes a new incarnation, so it
 /// never votes twice in a term under the same name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Debug, derive_more::Display,
+)]
+#[debug("{self}")]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Voter(pub(crate) Origin);
 
@@ -42,31 +43,11 @@ impl Default for Voter {
     }
 }
 
-impl fmt::Display for Voter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl fmt::Debug for Voter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
-impl FromStr for Voter {
-    type Err = ParseOriginError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.parse().map(Voter)
-    }
-}
-
 impl TryFrom<String> for Voter {
     type Error = ParseOriginError;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
+        text.parse().map(Voter)
     }
 }
 

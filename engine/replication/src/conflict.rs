@@ -1,5 +1,7 @@
 //! Conflicts: which write an incoming write met without having seen it, and how the conflict ended.
 
+#![expect(missing_docs, reason = "strum does not document `into_str`")]
+
 use std::sync::Arc;
 
 use synapse_engine_identity::{Hlc, TxnId, WriteOp};
@@ -7,7 +9,8 @@ use synapse_engine_identity::{Hlc, TxnId, WriteOp};
 use crate::rules::Rules;
 
 /// The kinds of conflicts over one row, by PostgreSQL 18's names where it has one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Kind {
     /// An insert met a row that another node had written, or that excludes it.
     InsertExists,
@@ -44,16 +47,7 @@ impl Kind {
     /// Its name in logs, metrics and tables.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Kind::InsertExists => "insert_exists",
-            Kind::InsertDeleted => "insert_deleted",
-            Kind::UpdateOriginDiffers => "update_origin_differs",
-            Kind::UpdateDeleted => "update_deleted",
-            Kind::DeleteOriginDiffers => "delete_origin_differs",
-            Kind::DeleteMissing => "delete_missing",
-            Kind::UpdateExists => "update_exists",
-            Kind::MultipleUniqueConflicts => "multiple_unique_conflicts",
-        }
+        self.into_str()
     }
 }
 
@@ -67,7 +61,8 @@ pub enum RowState {
 }
 
 /// What became of a row in conflict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Outcome {
     /// It is as the incoming write says.
     Remote,
@@ -81,11 +76,7 @@ impl Outcome {
     /// Its name in logs, metrics and tables.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Outcome::Remote => "remote",
-            Outcome::Local => "local",
-            Outcome::Both => "both",
-        }
+        self.into_str()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The messages in the WAL by which our own transactions are recognised.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use synapse_engine_identity::{Epoch, Hlc, Origin};
 use synapse_wal_types::{Lsn, Xid};
 
@@ -32,11 +32,13 @@ pub struct Marker {
 }
 
 /// What a transaction of an apply session is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
 pub enum MarkerKind {
     /// Transactions of a peer.
+    #[display("batch")]
     Batch,
     /// Rows of an earlier batch or re-check, resolved again; the marker it re-checks ends at `of`.
+    #[display("recheck:{of}")]
     Recheck {
         /// End of the transaction that is re-checked.
         of: Lsn,
@@ -53,11 +55,13 @@ pub struct Barrier {
 }
 
 /// One of our messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
 pub enum Message {
     /// The transaction is ours.
+    #[display("{}{}", _0.stem(), _0.xmin)]
     Marker(Marker),
     /// A point in the stream.
+    #[display("{}{}", Barrier::stem(_0.id), _0.xmin)]
     Barrier(Barrier),
 }
 
@@ -91,24 +95,6 @@ impl Barrier {
     #[must_use]
     pub fn stem(id: u64) -> String {
         format!("barrier|{id}|")
-    }
-}
-
-impl fmt::Display for MarkerKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            MarkerKind::Batch => f.write_str("batch"),
-            MarkerKind::Recheck { of } => write!(f, "recheck:{of}"),
-        }
-    }
-}
-
-impl fmt::Display for Message {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Message::Marker(marker) => write!(f, "{}{}", marker.stem(), marker.xmin),
-            Message::Barrier(barrier) => write!(f, "{}{}", Barrier::stem(barrier.id), barrier.xmin),
-        }
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::cell::Cell;
 
+use strum::{EnumCount, VariantArray};
+
 /// One deliberate error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumCount, VariantArray)]
 pub enum Mutant {
     /// The least write wins.
     FlippedComparison,
@@ -125,65 +127,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 57] = [
-        Mutant::FlippedComparison,
-        Mutant::RecheckDropped,
-        Mutant::AppliedFromServer,
-        Mutant::TombstoneForgotten,
-        Mutant::BarrierNotAwaited,
-        Mutant::FrontierForgotten,
-        Mutant::CausalCheckDropped,
-        Mutant::ProgressSkipped,
-        Mutant::GuardDropped,
-        Mutant::HorizonNotFrozen,
-        Mutant::StableTooEarly,
-        Mutant::NotGivenUp,
-        Mutant::LateNotAwaited,
-        Mutant::FirstIsLast,
-        Mutant::PriorityIgnored,
-        Mutant::TimeIgnored,
-        Mutant::DeletesNeverWin,
-        Mutant::UpdatesNeverWin,
-        Mutant::LeastEpoch,
-        Mutant::AnswerIgnored,
-        Mutant::NobodyAsked,
-        Mutant::PolicyNotRaised,
-        Mutant::MarkerEpochForgotten,
-        Mutant::AdditionForgotten,
-        Mutant::AdditionCarried,
-        Mutant::AdditionSeen,
-        Mutant::BaseForgotten,
-        Mutant::MergeIgnored,
-        Mutant::FoldIgnored,
-        Mutant::WinnerStays,
-        Mutant::DroppedApart,
-        Mutant::TruncateRevivesNone,
-        Mutant::TruncateForgotten,
-        Mutant::InsertKeepsValues,
-        Mutant::UpdateClears,
-        Mutant::NothingContested,
-        Mutant::NotDroppedAgain,
-        Mutant::OverflowForgotten,
-        Mutant::EarlierRowStands,
-        Mutant::RivalsForgotten,
-        Mutant::DisplacedNotAsked,
-        Mutant::TimesForgotten,
-        Mutant::AuthorForgotten,
-        Mutant::BlindRechecks,
-        Mutant::EntryNotHeld,
-        Mutant::TablesUnchecked,
-        Mutant::KeptAlone,
-        Mutant::JoinerUncounted,
-        Mutant::CopiedTooEarly,
-        Mutant::RemovedForgotten,
-        Mutant::RemovedStillHeard,
-        Mutant::AskedOnce,
-        Mutant::PastTooEarly,
-        Mutant::ShareFreedEarly,
-        Mutant::PrunedBeforeDurable,
-        Mutant::TenureFromGrant,
-        Mutant::ForgottenFirst,
-    ];
+    pub const ALL: [Mutant; Self::COUNT] = *Self::VARIANTS.first_chunk().expect("the count is theirs");
 
     /// Makes this thread's kernels make this error; `None` makes them correct again.
     pub fn choose(mutant: Option<Mutant>) {
