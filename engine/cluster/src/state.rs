@@ -12,7 +12,7 @@ use synapse_engine_replication::Members;
 use synapse_wal_types::Lsn;
 
 use crate::terms::Terms;
-use crate::{Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
+use crate::{Authority, Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
 pub use endpoints::{EndpointCertificate, Endpoints};
 pub use turns::{TurnCommit, TurnRecord};
 
@@ -125,6 +125,12 @@ impl State {
     #[must_use]
     pub const fn trust(&self) -> &Trust {
         &self.trust
+    }
+
+    /// The authority that issues certificates: the last one that all members trust.
+    #[must_use]
+    pub fn issuing(&self) -> Option<&Authority> {
+        self.trust.issuing(&self.names())
     }
 
     /// The version of the commands that every member knows.

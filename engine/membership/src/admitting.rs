@@ -9,11 +9,12 @@ use synapse_engine_cluster::{Command, Refusal, Token};
 use synapse_engine_context::outline::Outline;
 use synapse_engine_context::sql;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_transport::cert::{Authority, Issued, Request};
+use synapse_engine_transport::cert::{Issued, Request};
 use synapse_engine_transport::{PeerName, Trust, apply};
 use synapse_wal_retry::{Failures, Schedule};
 use tokio::time::timeout;
 
+use crate::authorities::{NO_KEY, signer};
 use crate::certificates::seconds;
 use crate::founding::founding;
 use crate::membership::{LOG_TIMEOUT, Membership, addresses, own_address};
@@ -208,8 +209,7 @@ impl Membership {
                     "{node} is a member, and runs; hint: choose another name, or stop it first if the new node takes its place"
                 )));
             }
-            let issuing = state.trust().issuing(&state.names());
-            let issuing = issuing.ok_or_else(|| NotChanged::Refused(crate::authorities::NO_KEY.to_owned()))?;
+            let issuing = state.issuing().ok_or_else(|| NotChanged::Refused(NO_KEY.to_owned()))?;
             let (now, cluster) = (SystemTime::now(), self.shared.config.cluster.name.clone());
             let mut authorities: Vec<_> = self.keys.current().authorities().collect();
             authorities.retain(|authority| *authority != issuing.id);
@@ -250,14 +250,9 @@ impl Membership {
 
     /// The node that has begun the cluster gives the others its authority soon after its start.
     async fn until_handed_over(&self) {
-        let is_pending = self
-            .keys
-            .issued()
-            .authority()
-            .is_ok_and(|authority| authority.is_some());
-        if let Some(log) = self.open_log().filter(|_| is_pending) {
+        if let Some(log) = self.open_log().filter(|_| self.keeps_authority()) {
             let mut states = log.watch();
-            let is_done = states.wait_for(|state| state.trust().issuing(&state.names()).is_some());
+            let is_done = states.wait_for(|state| state.issuing().is_some());
             // If it takes longer, the caller says what is missing.
             let _ = timeout(LOG_TIMEOUT, is_done).await;
         }
@@ -312,17 +307,12 @@ impl Membership {
             at: seconds(SystemTime::now()),
         })
         .await?;
-        let issuing = state.trust().issuing(&state.names());
-        let issuing = issuing.ok_or_else(|| NotChanged::NotNow(crate::authorities::NO_KEY.to_owned()))?;
-        let authority = Authority {
-            certificate: issuing.certificate.clone(),
-            key: issuing.key.0.clone(),
-        };
+        let issuing = state.issuing().ok_or_else(|| NotChanged::NotNow(NO_KEY.to_owned()))?;
         let name = PeerName {
             cluster: self.shared.config.cluster.name.clone(),
             node: node.node,
         };
-        let certificate = authority.certify(&name, &request, self.shared.config.cluster.certificate_validity);
+        let certificate = signer(issuing).certify(&name, &request, self.shared.config.cluster.certificate_validity);
         tracing::info!(%node, "a new node has got its certificate");
         Ok(Admission::Admitted {
             certificate: certificate?,

@@ -7,7 +7,9 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_cluster::{Authority as Agreed, Command, EndpointCertificate, Record, Reply, Secret, State, Trust};
+use synapse_engine_cluster::{
+    Authority as Agreed, Certified, Command, EndpointCertificate, Record, Reply, Secret, State, Trust,
+};
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_transport::TlsMaterial;
 use synapse_engine_transport::cert::{self, Authority, ValidFor};
@@ -181,7 +183,7 @@ impl Membership {
             if state.cell_of(node).is_none() {
                 return Err(NotChanged::Unknown(node));
             }
-            if state.trust().issuing(&state.names()).is_none() {
+            if state.issuing().is_none() {
                 return Err(NotChanged::Refused(NO_KEY.to_owned()));
             }
             let before = state.trust().nodes().get(&node).map(|record| record.now.certificate);
@@ -218,7 +220,7 @@ impl Membership {
                 Revoked::Node(node) if state.cell_of(node).is_none() => return self.revoke_endpoint(node).await,
                 Revoked::Node(node) => {
                     let Record { now, before, .. } = trust.nodes().get(&node).ok_or(NotChanged::Unknown(node))?;
-                    if trust.issuing(&state.names()).is_none() {
+                    if state.issuing().is_none() {
                         return Err(NotChanged::Refused(format!(
                             "{node} could not get another certificate: {NO_KEY}"
                         )));
@@ -273,24 +275,20 @@ impl Membership {
 /// Whom a new authority waits for: the members that do not trust it yet, after them the endpoints that have no
 /// certificate of it, and then the members that have none.
 fn waits_for(state: &State, authority: Fingerprint) -> Vec<NodeId> {
-    let (trust, names) = (state.trust(), state.names());
-    let trusts = |node: &&NodeId| {
-        let record = trust.nodes().get(*node);
-        record.is_some_and(|record| record.now.trusts == Some(authority))
+    let (records, names) = (state.trust().nodes(), state.names());
+    let without = |has_it: &dyn Fn(&Certified) -> bool| {
+        let lacks = |node: &&NodeId| records.get(*node).is_none_or(|record| !has_it(&record.now));
+        Vec::from_iter(names.iter().filter(lacks).copied())
     };
-    let lacking: Vec<NodeId> = names.iter().filter(|node| !trusts(node)).copied().collect();
-    if !lacking.is_empty() {
-        return lacking;
+    let distrusting = without(&|now| now.trusts == Some(authority));
+    if !distrusting.is_empty() {
+        return distrusting;
     }
     let endpoints = state.endpoints().lacking(authority, seconds(SystemTime::now()));
     if !endpoints.is_empty() {
         return endpoints.into_iter().collect();
     }
-    let has_it = |node: &&NodeId| {
-        let record = trust.nodes().get(*node);
-        record.is_some_and(|record| record.now.authority == authority)
-    };
-    names.iter().filter(|node| !has_it(node)).copied().collect()
+    without(&|now| now.authority == authority)
 }
 
 /// The command that makes a new authority in place of all that are trusted now.
@@ -305,6 +303,14 @@ pub(crate) fn new_authority(
         authority: agreed(id, &authority, shown.authorities().collect()),
         after: trust.authorities().last().map(|last| last.id),
     })
+}
+
+/// An authority of the metadata log, in the form that signs certificates.
+pub(crate) fn signer(agreed: &Agreed) -> Authority {
+    Authority {
+        certificate: agreed.certificate.clone(),
+        key: agreed.key.0.clone(),
+    }
 }
 
 pub(crate) fn agreed(id: Fingerprint, authority: &Authority, replaces: BTreeSet<Fingerprint>) -> Agreed {

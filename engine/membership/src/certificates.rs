@@ -12,7 +12,7 @@ use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_transport::cert::Authority;
 use synapse_engine_transport::{Credentials, TlsMaterial, Trust};
 
-use crate::authorities::{agreed, new_authority};
+use crate::authorities::{agreed, new_authority, signer};
 use crate::membership::Membership;
 
 /// Seconds since the Unix epoch.
@@ -25,28 +25,22 @@ pub(crate) fn seconds(time: SystemTime) -> u64 {
 impl Membership {
     /// Trusts the authorities that the members trust, and accepts no certificate that they have revoked.
     pub(crate) fn follow_trust(&self, state: &State) {
-        self.note(
-            "follow the cluster's certificate changes",
-            self.keys.follow(agreed_trust(state)),
-        );
+        let followed = self.keys.follow(agreed_trust(state));
+        self.note("follow the cluster's certificate changes", followed);
     }
 
     /// Issues this node another certificate, if it needs one and can.
     pub(crate) fn renew_certificate(&self, state: &State) {
         let shown = self.keys.current();
-        let Some(issuing) = state.trust().issuing(&state.names()) else {
+        let Some(issuing) = state.issuing() else {
             return;
         };
         let is_called_revoked = *self.keys.called_revoked().borrow() == Some(shown.shown().certificate);
         let is_trusted = shown.authorities().any(|trusted| trusted == issuing.id);
         let why = why_renew(state, self.shared.me.node, issuing.id, &shown, is_called_revoked);
         let Some(why) = why.filter(|_| is_trusted) else { return };
-        let authority = Authority {
-            certificate: issuing.certificate.clone(),
-            key: issuing.key.0.clone(),
-        };
         let valid = self.shared.config.cluster.certificate_validity;
-        let renewed = self.keys.issued().renew(shown.name(), &authority, valid);
+        let renewed = self.keys.issued().renew(shown.name(), &signer(issuing), valid);
         let reloaded = renewed.and_then(|()| self.keys.reload());
         if self.note("issue this node a new certificate", reloaded).is_some() {
             tracing::info!(%why, "this node has issued itself a new certificate");
@@ -85,6 +79,11 @@ impl Membership {
             }
         }
         due
+    }
+
+    /// Whether this node has begun the cluster, and has not handed its authority over yet.
+    pub(crate) fn keeps_authority(&self) -> bool {
+        matches!(self.keys.issued().authority(), Ok(Some(_)))
     }
 
     /// The authority with which this node has begun the cluster belongs to all members.

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::{Command, EndpointCertificate, State};
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_transport::Holder;
-use synapse_engine_transport::cert::{Authority, describe};
+use synapse_engine_transport::cert::describe;
 
+use crate::authorities::signer;
 use crate::certificates::{agreed_trust, seconds};
 use crate::membership::{Membership, addresses};
 use crate::messages::encode;
@@ -72,15 +73,11 @@ impl Membership {
         request: &[u8],
         now: SystemTime,
     ) -> Result<Option<(String, EndpointCertificate)>, NotChanged> {
-        let issuing = state.trust().issuing(&state.names());
+        let issuing = state.issuing();
         let due = issuing.filter(|it| holder.lifetime.is_old(now) || holder.shown.authority != Some(it.id));
         let Some(issuing) = due else { return Ok(None) };
-        let authority = Authority {
-            certificate: issuing.certificate.clone(),
-            key: issuing.key.0.clone(),
-        };
         let valid = self.shared.config.cluster.certificate_validity;
-        let pem = authority.certify(&holder.name, request, valid)?;
+        let pem = signer(issuing).certify(&holder.name, request, valid)?;
         let (certificate, lifetime) = describe(&pem)?;
         let record = EndpointCertificate {
             endpoint: holder.name.node,

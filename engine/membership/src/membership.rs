@@ -334,11 +334,7 @@ impl Membership {
             return;
         }
         // The node that has begun the cluster needs nobody else.
-        if self
-            .keys
-            .issued()
-            .authority()
-            .is_ok_and(|authority| authority.is_some())
+        if self.keeps_authority()
             && let Err(error) = self.found_alone().await
         {
             tracing::debug!(%error, "the metadata log cannot begin yet");

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use synapse_engine_cluster::succession::{majority, reached_by};
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
@@ -274,9 +275,7 @@ impl Membership {
                 own.min(theirs.unwrap_or_default())
             }
         };
-        let mut all = Vec::from_iter(members.origins().map(of));
-        all.sort_unstable_by(|a, b| b.cmp(a));
-        all.get(all.len() / 2).copied().unwrap_or_default()
+        reached_by(members.origins().map(of), majority(members.origins().count())).unwrap_or_default()
     }
 
     fn loss_file(&self) -> PathBuf {

@@ -6,9 +6,7 @@
 //!
 //! No IO and no clock: the caller brings messages and time.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
@@ -89,45 +87,14 @@ pub struct Presence {
     greeted: BTreeMap<NodeId, Duration>,
 }
 
-impl fmt::Debug for Presence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Presence")
-            .field("health", &self.health())
-            .finish_non_exhaustive()
-    }
-}
-
 /// What foca wants to be done.
 #[derive(Debug, Default)]
 struct Orders {
     now: Duration,
     sent: Vec<(NodeId, Vec<u8>)>,
-    timers: BinaryHeap<Reverse<(Duration, u64, Due)>>,
+    /// By their times, and then in the order in which they were set.
+    timers: BTreeMap<(Duration, u64), Timer<Name>>,
     count: u64,
-}
-
-/// A timer. The order of timers is that of their times and numbers.
-#[derive(Debug)]
-struct Due(Timer<Name>);
-
-impl PartialEq for Due {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for Due {}
-
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Due {
-    fn cmp(&self, _: &Self) -> std::cmp::Ordering {
-        std::cmp::Ordering::Equal
-    }
 }
 
 impl Runtime<Name> for Orders {
@@ -139,7 +106,7 @@ impl Runtime<Name> for Orders {
 
     fn submit_after(&mut self, event: Timer<Name>, after: Duration) {
         self.count += 1;
-        self.timers.push(Reverse((self.now + after, self.count, Due(event))));
+        self.timers.insert((self.now + after, self.count), event);
     }
 }
 
@@ -217,12 +184,10 @@ impl Presence {
         self.lived += now.saturating_sub(self.last).min(LATE);
         self.last = now;
         self.orders.now = self.lived;
-        while let Some(Reverse((at, ..))) = self.orders.timers.peek()
-            && *at <= self.lived
+        while let Some(first) = self.orders.timers.first_entry()
+            && first.key().0 <= self.lived
         {
-            let Some(Reverse((_, _, Due(timer)))) = self.orders.timers.pop() else {
-                return;
-            };
+            let timer = first.remove();
             let handled = self.foca.handle_timer(timer, &mut self.orders);
             note(handled);
         }

@@ -10,12 +10,12 @@ use openraft::{
     StorageIOError, StoredMembership,
 };
 use serde::{Deserialize, Serialize};
-use synapse_engine_cluster::State;
+use synapse_engine_cluster::{Reply, State};
 use tokio::sync::watch;
 
 use crate::disk::{Disk, Item, Stored};
 use crate::log;
-use crate::types::{Replies, Types, Voter};
+use crate::types::{Types, Voter};
 
 type Result<T> = std::result::Result<T, StorageError<Voter>>;
 
@@ -120,7 +120,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok((applied.last, applied.voters))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Replies>>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<Reply>>>
     where
         I: IntoIterator<Item = Entry<Types>> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -130,14 +130,14 @@ impl RaftStateMachine<Types> for Machine {
         for entry in entries {
             applied.last = Some(entry.log_id);
             replies.push(match entry.payload {
-                EntryPayload::Blank => Replies::default(),
+                EntryPayload::Blank => Vec::new(),
                 EntryPayload::Normal(commands) => {
                     let state = Arc::make_mut(&mut applied.state);
-                    Replies(commands.0.iter().map(|command| state.apply(command)).collect())
+                    commands.iter().map(|command| state.apply(command)).collect()
                 }
                 EntryPayload::Membership(voters) => {
                     applied.voters = StoredMembership::new(Some(entry.log_id), voters);
-                    Replies::default()
+                    Vec::new()
                 }
             });
         }

@@ -21,7 +21,7 @@ use crate::log::Log;
 use crate::machine::Machine;
 use crate::peers::{Answer, Carrier, Letter, Message, Peers, encode};
 use crate::timing::Timing;
-use crate::types::{Commands, Types, Voter};
+use crate::types::{Types, Voter};
 use crate::voters;
 
 /// Proposals that wait for their turn.
@@ -51,8 +51,6 @@ pub struct Metadata {
 /// How far the log of one node has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The leader, if it is known.
-    pub leader: Option<Origin>,
     /// How often a leader was chosen, or tried to be.
     pub term: u64,
     /// The last entry.
@@ -351,7 +349,6 @@ impl Metadata {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         Progress {
-            leader: metrics.current_leader.map(|leader| leader.0),
             term: metrics.current_term,
             last: metrics.last_log_index,
             applied: metrics.last_applied.map(|applied| applied.index),
@@ -393,9 +390,9 @@ async fn propose_together(raft: Raft<Types>, mut coming: mpsc::Receiver<Proposal
             proposals.push(next);
         }
         let commands = proposals.iter().flat_map(|(commands, _)| commands.clone()).collect();
-        let written = raft.client_write(Commands(commands)).await;
+        let written = raft.client_write(commands).await;
         let mut replies = match written {
-            Ok(written) => Ok(written.data.0.into_iter()),
+            Ok(written) => Ok(written.data.into_iter()),
             Err(RaftError::APIError(
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
             )) => Err(None),

@@ -7,22 +7,14 @@ use synapse_engine_cluster::{Command, Reply};
 use synapse_engine_identity::{Incarnation, Origin, ParseOriginError};
 
 openraft::declare_raft_types!(
-    /// The types of the metadata log.
+    /// The types of the metadata log. Proposals that come at the same time share an entry, because openraft waits for the
+    /// disk once for each. The replies are in the order of the entry's commands.
     pub(crate) Types:
-        D = Commands,
-        R = Replies,
+        D = Vec<Command>,
+        R = Vec<Reply>,
         NodeId = Voter,
         Node = openraft::EmptyNode,
 );
-
-/// The commands of one entry. Proposals that come at the same time share an entry, because openraft waits for the disk
-/// once for each.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Commands(pub(crate) Vec<Command>);
-
-/// What became of the commands of an entry, in their order. Empty for entries without commands.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Replies(pub(crate) Vec<Reply>);
 
 /// A member of the Raft group: a node in one incarnation. A node that has lost its disk takes a new incarnation, so it
 /// never votes twice in a term under the same name.

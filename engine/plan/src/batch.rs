@@ -42,6 +42,22 @@ impl Span {
 /// A row's values by local column; `Unchanged` where nothing is known.
 pub type Row<'a> = Vec<Value<'a>>;
 
+/// Puts the values that `newer` has in place of those of `row`.
+pub(crate) fn overlay<'a>(row: &mut Row<'a>, newer: &Row<'a>) {
+    for (was, is) in row.iter_mut().zip(newer) {
+        if *is != Value::Unchanged {
+            *was = *is;
+        }
+    }
+}
+
+/// The columns in which `row` has a value.
+pub(crate) fn present(row: &Row<'_>) -> Vec<ColumnId> {
+    let values = (0..=u16::MAX).map(ColumnId).zip(row);
+    let present = values.filter(|(_, value)| **value != Value::Unchanged);
+    present.map(|(id, _)| id).collect()
+}
+
 /// Rows of one step. Every row has a value for each of `columns`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rows<'a> {
@@ -169,14 +185,11 @@ impl<'a> Batch<'a> {
 
     /// The tables that its TRUNCATEs empty.
     pub fn truncated(&self) -> impl Iterator<Item = &TruncateTable> {
-        let tables = self.steps.iter().filter_map(|step| match step {
-            Step::Truncate { tables, .. } => Some(tables),
-            Step::Delete(_)
-            | Step::Update(_)
-            | Step::Insert(_)
-            | Step::InsertKeyless { .. }
-            | Step::Move { .. }
-            | Step::Keyless { .. } => None,
+        let tables = self.steps.iter().filter_map(|step| {
+            let Step::Truncate { tables, .. } = step else {
+                return None;
+            };
+            Some(tables)
         });
         tables.flatten()
     }

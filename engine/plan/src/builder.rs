@@ -90,6 +90,18 @@ pub struct Conflict {
     pub met: Met,
 }
 
+impl Conflict {
+    fn of(stamp: &Stamp, row: RowId, op: &WriteOp, met: Met) -> Self {
+        Conflict {
+            row,
+            txn: stamp.txn,
+            hlc: stamp.hlc,
+            kind: Kind::of(op, met.row_state),
+            met,
+        }
+    }
+}
+
 /// Collects transactions into a batch.
 #[derive(Debug)]
 pub struct Builder<'a> {
@@ -291,13 +303,8 @@ impl<'a> Builder<'a> {
     fn truncate_met<O: Overflow>(&mut self, kernel: &mut Kernel<O>, stamp: &Stamp, table: &Table) -> Vec<RowId> {
         let met = kernel.registers_mut().met_by_truncate(stamp, table.id);
         let rows = met.iter().map(|(row, _)| *row).collect();
-        self.batch.conflicts.extend(met.into_iter().map(|(row, met)| Conflict {
-            row,
-            txn: stamp.txn,
-            hlc: stamp.hlc,
-            kind: Kind::of(&WriteOp::Delete, met.row_state),
-            met,
-        }));
+        let conflict = |(row, met)| Conflict::of(stamp, row, &WriteOp::Delete, met);
+        self.batch.conflicts.extend(met.into_iter().map(conflict));
         rows
     }
 
@@ -485,17 +492,11 @@ impl<'a> Builder<'a> {
             }
             Verdict::Lost(met) | Verdict::Contested(met) => met,
         };
-        let kind = Kind::of(&write.op, met.row_state);
         if met.rules.policy == Policy::Error {
             Undecided::check(kernel.registers_mut(), mapping.table(), write.row)?;
         }
-        self.batch.conflicts.push(Conflict {
-            row: write.row,
-            txn: stamp.txn,
-            hlc: stamp.hlc,
-            kind,
-            met,
-        });
+        let conflict = Conflict::of(stamp, write.row, &write.op, met);
+        self.batch.conflicts.push(conflict);
         self.contested.insert(write.row);
         Ok(false)
     }

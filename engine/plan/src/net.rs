@@ -1,8 +1,7 @@
 //! The changes of one row within a group, merged.
 
-use synapse_engine_change::Value;
-
 use crate::Row;
+use crate::batch::overlay;
 
 /// The net effect of a row's changes.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,10 +52,6 @@ impl<'a> Net<'a> {
 }
 
 fn merge<'a>(mut row: Row<'a>, new: Row<'a>) -> Row<'a> {
-    for (was, is) in row.iter_mut().zip(new) {
-        if is != Value::Unchanged {
-            *was = is;
-        }
-    }
+    overlay(&mut row, &new);
     row
 }

@@ -127,7 +127,7 @@ impl Resends {
     /// The registers were rebuilt. The next round follows all that the journals hold.
     pub fn restart<O: Overflow>(&mut self, kernel: &mut Kernel<O>, found: Found) {
         let mut waiting = std::mem::take(&mut self.rows);
-        for (unsent, attempt) in found.rows() {
+        for (unsent, attempt) in found.rows {
             self.put(
                 unsent,
                 attempt.map_or(State::Due, |seen| State::Sent(Sent::Values, Arc::new(seen))),

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_engine_change::{Change, Old, Tuple, Value};
-use synapse_engine_identity::{ColumnId, Hlc, RowId, TableId, TxnId};
+use synapse_engine_change::{Change, Old, Tuple};
+use synapse_engine_identity::{Hlc, RowId, TableId, TxnId};
 use synapse_engine_replication::Rules;
 
+use crate::batch::present;
 use crate::{Added, Batch, Error, KeylessStep, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
 
 /// A row without the void commits.
@@ -148,14 +149,6 @@ fn updated(row: &Whole, mapping: &Mapping, (old, new): (Old<'_>, Tuple<'_>), rul
         .with(&Whole::of(before.len(), sums).row()))
 }
 
-fn columns(row: &Row<'_>) -> Vec<ColumnId> {
-    (0..=u16::MAX)
-        .zip(row)
-        .filter(|(_, value)| **value != Value::Unchanged)
-        .map(|(id, _)| ColumnId(id))
-        .collect()
-}
-
 impl Touched {
     /// Deletes all touched rows, so that no void value is in the way of a unique index. Without a key it is the whole undo.
     #[must_use]
@@ -171,7 +164,7 @@ impl Touched {
             } else {
                 Step::InsertKeyless {
                     table,
-                    columns: columns(&row),
+                    columns: present(&row),
                     rows: vec![row],
                 }
             }
@@ -192,7 +185,7 @@ impl Touched {
         let (mut batch, mut by_columns) = (Batch::default(), BTreeMap::<_, Vec<_>>::new());
         for (id, row) in self.rows.iter().filter_map(|(id, row)| Some((*id, pick(row)?.row()))) {
             batch.rows.insert(id, (Arc::clone(&self.table), row.clone()));
-            by_columns.entry(columns(&row)).or_default().push((id, row));
+            by_columns.entry(present(&row)).or_default().push((id, row));
         }
         batch.steps.extend(by_columns.into_iter().map(|(columns, rows)| {
             step(Rows {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use synapse_engine_change::{Block, Change, Old, Relation, Value};
 use synapse_engine_identity::RowId;
 
+use crate::batch::overlay;
 use crate::{Added, Mapping, Row, Tables, row_id, rows_of};
 
 /// The rows that a transaction writes, each with the number of the change in its block.
@@ -137,11 +138,7 @@ impl<'a> Written<'a> {
 
     fn bring(&mut self, values: Row<'a>) {
         let known = self.values.get_or_insert_with(|| vec![Value::Unchanged; values.len()]);
-        for (was, is) in known.iter_mut().zip(values) {
-            if is != Value::Unchanged {
-                *was = is;
-            }
-        }
+        overlay(known, &values);
     }
 }
 

@@ -45,7 +45,7 @@ impl Register {
             };
             let columns = if set.is_empty() { 0 } else { WITH_COLUMNS };
             out.push(author.origin.0);
-            let counts = match entry.counts() {
+            let counts = match entry.counts {
                 Counts::Nothing => 0,
                 Counts::Adds => ADDS,
                 Counts::Inserts => INSERTS,
@@ -112,7 +112,7 @@ fn entry(bytes: &mut &[u8]) -> Option<Entry> {
         Carried::Only(set)
     };
     let mut entry = Entry::new(author, existence, carried);
-    entry.set_counts(counts);
+    entry.counts = counts;
     Some(entry)
 }
 

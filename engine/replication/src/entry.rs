@@ -29,7 +29,7 @@ pub(crate) struct Entry {
     /// What the write says about whether the row exists.
     pub(crate) existence: Existence,
     form: Form,
-    counts: Counts,
+    pub(crate) counts: Counts,
 }
 
 /// How a write affects the row's counters.
@@ -117,14 +117,6 @@ impl Entry {
     /// Whether it is kept for what it added to counters.
     pub(crate) fn adds(&self) -> bool {
         self.counts == Counts::Adds
-    }
-
-    pub(crate) const fn counts(&self) -> Counts {
-        self.counts
-    }
-
-    pub(crate) const fn set_counts(&mut self, counts: Counts) {
-        self.counts = counts;
     }
 
     /// Adds a further write of the same transaction to the same row. `adds` says whether that write added to counters.

@@ -81,19 +81,12 @@ impl ExactPath {
                 rows.extend(dropped);
                 self.lock(rows)
             }
-            #[cfg(feature = "mutants")]
-            Event::Locked if crate::Mutant::BarrierNotAwaited.is_chosen() => Action::Write(self.rows.clone()),
+            Event::Locked if mutant!(BarrierNotAwaited) => Action::Write(self.rows.clone()),
             Event::Locked => Action::Barrier(self.barrier),
             Event::BarrierRead => Action::Write(self.rows.clone()),
             Event::Written { again, absent } => {
                 self.barrier += 1;
-                #[cfg(feature = "mutants")]
-                let absent = if crate::Mutant::LateNotAwaited.is_chosen() {
-                    Vec::new()
-                } else {
-                    absent
-                };
-                if self.awaited || absent.is_empty() {
+                if self.awaited || absent.is_empty() || mutant!(LateNotAwaited) {
                     return self.lock(again);
                 }
                 self.awaited = true;
@@ -110,12 +103,6 @@ impl ExactPath {
                 self.lock(rows)
             }
         }
-    }
-
-    /// How many times rows went through the exact path.
-    #[must_use]
-    pub const fn rounds(&self) -> u32 {
-        self.rounds
     }
 
     fn lock(&mut self, mut rows: Vec<RowId>) -> Action {

@@ -53,8 +53,7 @@ pub fn standing(me: Origin, rows: &mut [Contender], excludes: &[(usize, usize)])
     }
     let mut order: Vec<usize> = (0..rows.len()).collect();
     order.sort_unstable_by_key(|at| Reverse((rows[*at].written, rows[*at].row)));
-    #[cfg(feature = "mutants")]
-    if crate::Mutant::EarlierRowStands.is_chosen() {
+    if mutant!(EarlierRowStands) {
         order.reverse();
     }
     let mut stands = vec![false; rows.len()];

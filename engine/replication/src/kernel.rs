@@ -126,12 +126,16 @@ impl<O: Overflow> Kernel<O> {
         me: Origin,
         members: Arc<Members>,
         limits: Limits,
-        progress: Progress,
-        frontier: VersionVector,
+        mut progress: Progress,
+        mut frontier: VersionVector,
         overflow: O,
     ) -> Self {
-        #[cfg(feature = "mutants")]
-        let (progress, frontier) = mutated(progress, frontier);
+        if mutant!(AppliedFromServer) {
+            progress.applied.join(&frontier);
+        }
+        if mutant!(FrontierForgotten) {
+            frontier = VersionVector::new();
+        }
         let clocks = Clocks::new(me.node, members.count());
         let mut stability = Stability::new(Arc::default());
         stability.follow(members, &frontier);
@@ -308,8 +312,7 @@ impl<O: Overflow> Kernel<O> {
         let suspect = at
             .and_then(|at| self.in_flight.remove(at))
             .is_none_or(|flight| flight.suspect);
-        #[cfg(feature = "mutants")]
-        let suspect = suspect && !crate::Mutant::RecheckDropped.is_chosen();
+        let suspect = suspect && !mutant!(RecheckDropped);
         if self.in_flight.is_empty() {
             // All that was decided has committed. On an idle cluster no later transaction would say so.
             self.registers.begin();
@@ -319,7 +322,7 @@ impl<O: Overflow> Kernel<O> {
         if self.history.len() > HISTORY_MAX {
             self.history.pop_front();
         }
-        let rechecks = self.stamper.rechecks_mut();
+        let rechecks = &mut self.stamper.state_mut().rechecks;
         if let MarkerKind::Recheck { of } = marker.kind {
             rechecks.retain(|r| r.marker != of);
         }
@@ -378,8 +381,7 @@ impl<O: Overflow> Kernel<O> {
         if self.frontier.covers(stamp.txn) || members.is_past(origin) {
             return Delivery::Duplicate;
         }
-        #[cfg(feature = "mutants")]
-        if crate::Mutant::CausalCheckDropped.is_chosen() {
+        if mutant!(CausalCheckDropped) {
             return Delivery::Now;
         }
         let missing = |&(k, lsn): &(Origin, Lsn)| {
@@ -485,8 +487,7 @@ impl<O: Overflow> Kernel<O> {
     /// The transaction that was begun last was rolled back.
     pub fn given_up(&mut self) {
         self.in_flight.pop_back();
-        #[cfg(feature = "mutants")]
-        if crate::Mutant::NotGivenUp.is_chosen() {
+        if mutant!(NotGivenUp) {
             return;
         }
         self.registers.give_up();
@@ -504,17 +505,8 @@ impl<O: Overflow> Kernel<O> {
 
     /// A re-check found no rows to resolve, so nothing has to be committed for it.
     pub fn recheck_done(&mut self, recheck: &Recheck) {
-        self.stamper.rechecks_mut().retain(|r| r != recheck);
+        self.stamper.state_mut().rechecks.retain(|r| r != recheck);
     }
-}
-
-#[cfg(feature = "mutants")]
-fn mutated(mut progress: Progress, frontier: VersionVector) -> (Progress, VersionVector) {
-    if crate::Mutant::AppliedFromServer.is_chosen() {
-        progress.applied.join(&frontier);
-    }
-    let forgotten = crate::Mutant::FrontierForgotten.is_chosen();
-    (progress, if forgotten { VersionVector::new() } else { frontier })
 }
 
 #[cfg(test)]

@@ -179,8 +179,7 @@ impl Register {
         }
         let mut entry = Entry::new(author, Existence::Dead, Carried::NONE);
         entry.combine(op, adds);
-        #[cfg(feature = "mutants")]
-        if crate::Mutant::TombstoneForgotten.is_chosen() && entry.existence == Existence::Dead {
+        if mutant!(TombstoneForgotten) && entry.existence == Existence::Dead {
             return;
         }
         self.entries.push(entry);
@@ -189,12 +188,7 @@ impl Register {
     /// Whether the register holds a write of another transaction that `author` had not seen.
     #[must_use]
     pub fn contested(&self, author: Author, saw: impl Fn(Author) -> bool) -> bool {
-        if mutant!(NothingContested) {
-            return false;
-        }
-        self.entries
-            .iter()
-            .any(|e| !same_txn(e.author(), author) && !saw(e.author()))
+        !mutant!(NothingContested) && self.contested_beside(author, saw, |_| false)
     }
 
     /// As [`Self::contested`], but without the writes for which `known` is true.
@@ -244,8 +238,7 @@ impl Register {
             Deletes::Lose => Some(Existence::Live),
         };
         let order = |e: &&Entry| (Some(e.existence) == preferred, book.rank(rules, e.author()));
-        #[cfg(feature = "mutants")]
-        if crate::Mutant::FlippedComparison.is_chosen() {
+        if mutant!(FlippedComparison) {
             return with_a_say.min_by_key(order);
         }
         with_a_say.max_by_key(order)
@@ -427,7 +420,7 @@ impl Register {
 
     /// Lowers the position of each origin in `lowest` to that of its first write known here.
     pub(crate) fn lowest_authors(&self, lowest: &mut std::collections::BTreeMap<OriginIndex, Lsn>) {
-        for Author { origin, lsn, .. } in self.entries.iter().map(|e| e.author()) {
+        for Author { origin, lsn, .. } in self.authors() {
             lowest
                 .entry(origin)
                 .and_modify(|low| *low = lsn.min(*low))

@@ -225,12 +225,7 @@ impl<O: Overflow> Registers<O> {
     }
 
     fn saw<'a>(&'a self, stamp: &'a Stamp) -> impl Fn(Author) -> bool + 'a {
-        |author| {
-            stamp.saw(TxnId {
-                origin: self.origin(author.origin),
-                lsn: author.lsn,
-            })
-        }
+        |author| stamp.saw(self.txn(author))
     }
 
     /// Merges in the truncates and new columns that the table got since the register was last used.
@@ -257,6 +252,14 @@ impl<O: Overflow> Registers<O> {
         register
     }
 
+    /// Looks at a row's register once it is up to date.
+    fn read<T>(&mut self, row: RowId, look: impl FnOnce(&Self, &Register) -> T) -> T {
+        let register = self.take(row);
+        let seen = look(self, &register);
+        self.keep(row, register);
+        seen
+    }
+
     fn keep(&mut self, row: RowId, register: Register) {
         if let Some(place) = self.rows.get_mut(&row) {
             *place = register;
@@ -279,7 +282,7 @@ impl<O: Overflow> Registers<O> {
         while self.rows.len() > stay {
             let row = self.order.pop_front().expect("every row in memory stands in the order");
             let register = self.rows.remove(&row).expect("every row of the order is in memory");
-            for Author { origin, lsn, .. } in register.entries.iter().map(|e| e.author()) {
+            for Author { origin, lsn, .. } in register.authors() {
                 let high = self.overflowed.entry(origin).or_default();
                 *high = lsn.max(*high);
             }

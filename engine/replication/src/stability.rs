@@ -46,7 +46,6 @@ pub struct Stability {
 
 #[derive(Debug, Default)]
 struct Heard {
-    origin: Option<Origin>,
     seen: VersionVector,
     settled: VersionVector,
     durable: VersionVector,
@@ -189,8 +188,7 @@ impl Stability {
     /// has said so in the part of its stream that this node has followed.
     #[must_use]
     pub fn stable(&self, origin: Origin) -> Lsn {
-        #[cfg(feature = "mutants")]
-        if crate::Mutant::StableTooEarly.is_chosen() {
+        if mutant!(StableTooEarly) {
             let seen = self.heard.values().map(|heard| heard.seen.get(origin));
             return seen.max().unwrap_or(Lsn::ZERO);
         }
@@ -237,7 +235,6 @@ impl Stability {
 
 impl Heard {
     fn count(&mut self, origin: Origin, lsn: Lsn, context: &VersionVector) {
-        self.origin = Some(origin);
         self.seen.join(context);
         self.seen.advance(origin, lsn);
     }

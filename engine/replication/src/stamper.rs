@@ -87,10 +87,6 @@ impl Stamper {
         &self.state
     }
 
-    pub(crate) const fn rechecks_mut(&mut self) -> &mut Vec<Recheck> {
-        &mut self.state.rechecks
-    }
-
     pub(crate) const fn state_mut(&mut self) -> &mut Progress {
         &mut self.state
     }
@@ -174,13 +170,8 @@ impl Stamper {
             self.state.epoch = self.state.epoch.max(marker.epoch);
         }
         self.horizon = Some(marker.xmin);
-        match marker.kind {
-            MarkerKind::Batch => {
-                if self.state.applied.advance(marker.origin, marker.last) {
-                    self.applied = Arc::new(self.state.applied.clone());
-                }
-            }
-            MarkerKind::Recheck { .. } => {}
+        if marker.kind == MarkerKind::Batch && self.state.applied.advance(marker.origin, marker.last) {
+            self.applied = Arc::new(self.state.applied.clone());
         }
     }
 

@@ -66,7 +66,7 @@ impl State {
     /// The certificates of endpoints without a server.
     #[must_use]
     pub fn endpoints(&self) -> Endpoints<'_> {
-        let stored = self.settings.iter().filter(|(name, _)| name.starts_with(PREFIX));
+        let stored = self.settings_below(PREFIX);
         let mut all: Vec<EndpointCertificate> =
             stored.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
         all.sort_by_key(|it| it.endpoint);

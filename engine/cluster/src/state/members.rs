@@ -94,23 +94,6 @@ impl State {
     }
 
     pub(super) fn found(&mut self, founding: &Founding) -> Result<bool, Refusal> {
-        let founded = State::founded(founding)?;
-        if self.is_founded() {
-            // The proposer may have missed the answer, and asks again.
-            let same = self.members.origins().eq(founded.members.origins());
-            return if same { Ok(false) } else { Err(Refusal::Founded) };
-        }
-        let State {
-            members,
-            places,
-            profiles,
-            ..
-        } = founded;
-        (self.members, self.places, self.profiles) = (members, places, profiles);
-        Ok(true)
-    }
-
-    fn founded(founding: &Founding) -> Result<State, Refusal> {
         let bad = |why: &str| Err(Refusal::BadFounding(why.to_owned()));
         let list = &founding.members;
         let names: BTreeSet<NodeId> = list.iter().map(|(origin, ..)| origin.node).collect();
@@ -129,16 +112,14 @@ impl State {
             members.place(origin.node, *place);
             members.locate(origin.node, &profile.address);
         }
-        let profiles = list
-            .iter()
-            .map(|(origin, _, profile)| (origin.node, profile.clone()))
-            .collect();
-        Ok(State {
-            members,
-            profiles,
-            places: founding.places,
-            ..State::default()
-        })
+        if self.is_founded() {
+            // The proposer may have missed the answer, and asks again.
+            let same = self.members.origins().eq(members.origins());
+            return if same { Ok(false) } else { Err(Refusal::Founded) };
+        }
+        let profiles = list.iter().map(|(origin, _, profile)| (origin.node, profile.clone()));
+        (self.members, self.places, self.profiles) = (members, founding.places, profiles.collect());
+        Ok(true)
     }
 
     pub(super) fn change_members(&mut self, change: &MemberChange) -> Result<bool, Refusal> {

@@ -6,6 +6,7 @@ use synapse_engine_change::{Change, Value};
 use synapse_engine_identity::{ColumnId, RowId};
 
 use super::Builder;
+use crate::batch::{overlay, present};
 use crate::net::{Net, Next};
 use crate::{Constrained, KeylessStep, Mapping, Row, Rows, Step, Table, TruncateTable};
 
@@ -40,11 +41,7 @@ impl<'a> Builder<'a> {
     pub(super) fn know(&mut self, row: RowId, table: &Arc<Table>, values: &Row<'a>) {
         let known = self.batch.rows.entry(row);
         let (_, known) = known.or_insert_with(|| (Arc::clone(table), vec![Value::Unchanged; values.len()]));
-        for (was, is) in known.iter_mut().zip(values) {
-            if *is != Value::Unchanged {
-                *was = *is;
-            }
-        }
+        overlay(known, values);
     }
 
     pub(super) fn step_move(&mut self, mapping: &Mapping, from: (RowId, Row<'a>), to: (RowId, Row<'a>)) {
@@ -150,15 +147,6 @@ impl<'a> Builder<'a> {
             self.batch.steps.push(Step::InsertKeyless { table, columns, rows });
         }
     }
-}
-
-fn present(row: &Row<'_>) -> Vec<ColumnId> {
-    (0..=u16::MAX)
-        .map(ColumnId)
-        .zip(row)
-        .filter(|(_, value)| **value != Value::Unchanged)
-        .map(|(id, _)| id)
-        .collect()
 }
 
 fn put<'a>(

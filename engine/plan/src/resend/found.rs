@@ -15,7 +15,7 @@ pub struct Found {
     /// The key changes that no write has met so far, under their old and their new key.
     unmet: HashMap<RowId, Vec<(TxnId, Unsent)>>,
     /// In order. An attempt has what it had seen, and its own position.
-    rows: Vec<(Unsent, Option<VersionVector>)>,
+    pub(super) rows: Vec<(Unsent, Option<VersionVector>)>,
 }
 
 impl Found {
@@ -53,9 +53,5 @@ impl Found {
             came.retain(|(txn, known)| (txn.origin, known.row) != (stamp.txn.origin, unsent.row));
             came.push((stamp.txn, unsent.clone()));
         }
-    }
-
-    pub(super) fn rows(self) -> Vec<(Unsent, Option<VersionVector>)> {
-        self.rows
     }
 }

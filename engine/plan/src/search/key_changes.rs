@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use synapse_engine_change::{Change, Value};
 use synapse_engine_identity::{ColumnId, RowId};
 
+use crate::batch::overlay;
 use crate::{Error, Mapping, Row, Tables, Text, rows_of};
 
 /// A row as a transaction found it, and what the transaction has written to it since.
@@ -69,11 +70,7 @@ impl<'a> KeyChanges<'a> {
             key: mapping.key_row(old.map_or(new, |old| old.tuple())),
             written: vec![Value::Unchanged; table.columns.len()],
         });
-        for (was, is) in before.written.iter_mut().zip(mapping.whole(old, new)) {
-            if is != Value::Unchanged {
-                *was = is;
-            }
-        }
+        overlay(&mut before.written, &mapping.whole(old, new));
         self.0.insert(moved.unwrap_or(row), before);
         Ok(())
     }

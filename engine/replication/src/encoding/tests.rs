@@ -21,7 +21,7 @@ fn an_entry() -> impl Strategy<Value = Entry> {
     let counts = prop_oneof![Just(Counts::Nothing), Just(Counts::Adds), Just(Counts::Inserts)];
     (author, existence, carried, counts).prop_map(|(author, existence, carried, counts)| {
         let mut entry = Entry::new(author, existence, carried);
-        entry.set_counts(counts);
+        entry.counts = counts;
         entry
     })
 }
@@ -62,7 +62,7 @@ fn a_counter_that_was_added_to_while_a_peer_was_away_comes_back() {
             epoch: Epoch(0),
         };
         let mut entry = Entry::new(author, Existence::Overruled, Carried::Only(ColumnSet::new()));
-        entry.set_counts(Counts::Adds);
+        entry.counts = Counts::Adds;
         entry
     };
     let register = Register {

@@ -46,7 +46,7 @@ impl<O: Overflow> Kernel<O> {
             first: lsn,
             last: lsn,
         };
-        let rechecks = self.stamper.rechecks_mut();
+        let rechecks = &mut self.stamper.state_mut().rechecks;
         if !rechecks.contains(&recheck) {
             rechecks.push(recheck);
             self.unsettled.push_back(recheck);

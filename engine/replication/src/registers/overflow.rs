@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synapse_engine_identity::{KeyHash, RowId, TableId};
+use synapse_engine_identity::{RowId, TableId};
 
 use crate::register::Register;
 
@@ -23,31 +23,20 @@ pub trait Overflow {
 /// An overflow that holds everything in memory: for tests, simulation and tools.
 #[derive(Debug, Default)]
 pub struct MemoryOverflow {
-    rows: BTreeMap<(TableId, KeyHash), Register>,
+    rows: BTreeMap<RowId, Register>,
 }
 
 impl Overflow for MemoryOverflow {
     fn get(&mut self, row: RowId) -> Option<Register> {
-        self.rows.get(&(row.table, row.key)).cloned()
+        self.rows.get(&row).cloned()
     }
 
     fn put(&mut self, registers: Vec<(RowId, Register)>) {
-        self.rows.extend(
-            registers
-                .into_iter()
-                .map(|(row, register)| ((row.table, row.key), register)),
-        );
+        self.rows.extend(registers);
     }
 
     fn rows_of(&mut self, table: TableId) -> Vec<RowId> {
-        self.rows
-            .keys()
-            .filter(|(t, _)| *t == table)
-            .map(|(table, key)| RowId {
-                table: *table,
-                key: *key,
-            })
-            .collect()
+        self.rows.keys().copied().filter(|row| row.table == table).collect()
     }
 
     fn clear(&mut self) {

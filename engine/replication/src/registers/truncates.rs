@@ -89,9 +89,9 @@ impl<O: Overflow> Registers<O> {
             return None;
         }
         self.rows_of(table).into_iter().find_map(|row| {
-            let register = self.take(row);
-            let against = register.stands_against(stamp.epoch, &self.book(table), self.saw(stamp));
-            self.keep(row, register);
+            let against = self.read(row, |all, register| {
+                register.stands_against(stamp.epoch, &all.book(table), all.saw(stamp))
+            });
             Some((row, self.txn(against?)))
         })
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synapse_engine_identity::{RowId, Stamp, TableId, TxnId, VersionVector, WriteOp};
+use synapse_engine_identity::{RowId, Stamp, TableId, VersionVector, WriteOp};
 
 use super::{Overflow, Registers};
 use crate::conflict::{Met, Outcome, RowState};
@@ -29,15 +29,6 @@ struct Stands {
 }
 
 impl Stands {
-    /// A row that does not exist has no counters and no columns to compute.
-    fn of_a_row_that(self, lives: bool) -> Self {
-        let (adding, folds) = match lives {
-            true => (self.adding, self.folds),
-            false => Default::default(),
-        };
-        Stands { adding, folds, ..self }
-    }
-
     fn is(&self, other: &Stands) -> bool {
         self.target == other.target && self.adding == other.adding && self.folds == other.folds
     }
@@ -83,28 +74,30 @@ impl<O: Overflow> Registers<O> {
 
     fn met_beside(&mut self, stamp: &Stamp, row: RowId, is_left_out: fn(Author, Author) -> bool) -> Option<Met> {
         let author = self.author(stamp);
-        let register = self.take(row);
-        let contested = register.contested_beside(author, self.saw(stamp), |other| is_left_out(author, other));
-        let met = contested.then(|| {
-            let before = self.stands(&register, row.table, Some(author));
-            self.met_by(&register, row.table, author, &before)
-        });
-        self.keep(row, register);
-        met
+        self.read(row, |all, register| {
+            let contested = register.contested_beside(author, all.saw(stamp), |other| is_left_out(author, other));
+            contested.then(|| {
+                let before = all.stands(register, row.table, Some(author));
+                all.met_by(register, row.table, author, &before)
+            })
+        })
     }
 
     /// What the row should be.
     fn stands(&self, register: &Register, table: TableId, ignoring: Option<Author>) -> Stands {
         let book = self.book(table);
         let target = register.target(&book, ignoring);
-        let lives = matches!(target, Target::Live(_));
+        // A row that does not exist has no counters and no columns to compute.
+        let (adding, folds) = match target {
+            Target::Live(_) => (register.adding(&book, ignoring), register.folds(&book, ignoring)),
+            Target::Dead | Target::Untouched => Default::default(),
+        };
         Stands {
             by: register.decisive(&book, ignoring),
-            adding: register.adding(&book, ignoring),
-            folds: register.folds(&book, ignoring),
+            adding,
+            folds,
             target,
         }
-        .of_a_row_that(lives)
     }
 
     /// The conflict that `author` met, once its write is noted. `before` is what the row should be without that write.
@@ -138,12 +131,7 @@ impl<O: Overflow> Registers<O> {
         let (op, adds) = self.noted(stamp, row.table, op);
         let mut register = self.take(row);
         self.keep_without(row, &register);
-        let copied = |author: Author| {
-            copy.covers(TxnId {
-                origin: self.origin(author.origin),
-                lsn: author.lsn,
-            })
-        };
+        let copied = |author| copy.covers(self.txn(author));
         let contested = register.contested_beside(author, self.saw(stamp), copied);
         register.observe(author, (&op, adds), self.saw(stamp));
         self.keep(row, register);

@@ -38,7 +38,7 @@ fn entries() -> impl Strategy<Value = Vec<(Entry, bool)>> {
                 Carried::Only(columns)
             };
             let mut entry = Entry::new(author, existence, carried);
-            entry.set_counts(counts);
+            entry.counts = counts;
             (entry, stable)
         });
         made.collect()
