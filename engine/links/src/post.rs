@@ -197,21 +197,20 @@ impl Post {
     ///
     /// # Errors
     /// Why there is no answer.
-    pub async fn ask(&self, to: Origin, message: &[u8]) -> Result<Vec<u8>, String> {
+    pub async fn ask(&self, to: Origin, message: &[u8]) -> Result<Vec<u8>, Unreachable> {
         // Over the link that carries this node's blocks, a question about a block can share its packet.
         let carries_blocks = |(_, way): &&(u64, Way)| matches!(way, Way::Accepted(_));
         let way = self
             .ways()
             .get(&to)
             .and_then(|ways| ways.iter().rfind(carries_blocks).or(ways.last()).cloned());
-        let (link, way) = way.ok_or_else(|| format!("there is no link to {to}"))?;
+        let (link, way) = way.ok_or(Unreachable::NoLink(to))?;
         let number = self.next_number();
         let (sender, answer) = oneshot::channel();
         self.waiting().insert(number, Asker { link, answer: sender });
         let _waiting = Waiting { post: self, number };
-        let sent = way.send_all(Kind::Question, number, message).await;
-        sent.map_err(|error| error.to_string())?;
-        answer.await.map_err(|_| format!("the link to {to} has ended"))
+        way.send_all(Kind::Question, number, message).await?;
+        answer.await.map_err(|_| Unreachable::Ended(to))
     }
 }
 
@@ -225,6 +224,18 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.post.waiting().remove(&self.number);
     }
+}
+
+/// Why a question has not reached a node, or its answer has not come back.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum Unreachable {
+    #[error("there is no link to {0}")]
+    NoLink(Origin),
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error("the link to {0} has ended")]
+    Ended(Origin),
 }
 
 /// What is wrong with a peer's message.

@@ -312,10 +312,10 @@ impl Membership {
             cluster: self.shared.config.cluster.name.clone(),
             node: node.node,
         };
-        let certificate = signer(issuing).certify(&name, &request, self.shared.config.cluster.certificate_validity);
+        let certificate = signer(issuing).certify(&name, &request, self.shared.config.cluster.certificate_validity)?;
         tracing::info!(%node, "a new node has got its certificate");
         Ok(Admission::Admitted {
-            certificate: certificate?,
+            certificate,
             authorities: self.keys.current().authorities_pem(),
             peers: addresses(&state).into_values().collect(),
         })

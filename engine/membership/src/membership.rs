@@ -363,8 +363,7 @@ impl Membership {
     /// Asks a node.
     pub(crate) async fn ask(&self, to: Origin, question: &Question, patience: Duration) -> Result<Reply, Unanswered> {
         let asked = timeout(patience, self.post.ask(to, &encode(question))).await;
-        let answer = asked.map_err(|_| Unanswered::Silent(to))?;
-        let answer = answer.map_err(Unanswered::Unreachable)?;
+        let answer = asked.map_err(|_| Unanswered::Silent(to))??;
         decode(&answer).ok_or(Unanswered::Unreadable(to))
     }
 

@@ -58,8 +58,8 @@ pub struct Malformed(Box<dyn std::error::Error + Send + Sync>);
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
     /// There is no link, or it has failed.
-    #[error("{0}")]
-    Unreachable(String),
+    #[error(transparent)]
+    Unreachable(#[from] synapse_engine_links::post::Unreachable),
     /// The node is silent.
     #[error("{0} has not answered")]
     Silent(Origin),

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_cluster::{Command, State};
 use tokio::sync::watch;
 
-use crate::Membership;
+use crate::{Membership, NotChanged};
 
 impl Membership {
     /// The states of the log, as long as it is open.
@@ -19,10 +19,10 @@ impl Membership {
     ///
     /// # Errors
     /// Why the members have not agreed, as far as this node knows.
-    pub fn agree(&self, command: Command) -> BoxFuture<'_, Result<(), String>> {
+    pub fn agree(&self, command: Command) -> BoxFuture<'_, Result<(), NotChanged>> {
         Box::pin(async move {
-            self.found_alone().await.map_err(|error| error.to_string())?;
-            self.decide(command).await.map_err(|error| error.to_string())
+            self.found_alone().await?;
+            self.decide(command).await
         })
     }
 
@@ -30,13 +30,11 @@ impl Membership {
     ///
     /// # Errors
     /// When the log cannot be written.
-    pub fn remember(&self) -> BoxFuture<'_, Result<(), String>> {
+    pub fn remember(&self) -> BoxFuture<'_, Result<(), NotChanged>> {
         Box::pin(async move {
-            self.open_log()
-                .ok_or("the metadata log is not open")?
-                .remember()
-                .await
-                .map_err(|error| error.to_string())
+            let closed = || NotChanged::NotNow("the metadata log is not open".to_owned());
+            let remembered = self.open_log().ok_or_else(closed)?.remember().await;
+            remembered.map_err(|error| NotChanged::NotNow(error.to_string()))
         })
     }
 }

@@ -22,7 +22,7 @@ pub(crate) async fn reload_files(
         }
         match endpoint.as_ref().map(|it| it.reload()) {
             Some(Ok(pending)) => tracing::info!(needs_restart = ?pending, "reloaded the configuration of the endpoint"),
-            Some(Err(why)) => tracing::error!(why, "the endpoint keeps the configuration that it has"),
+            Some(Err(why)) => tracing::error!(%why, "the endpoint keeps the configuration that it has"),
             None => {}
         }
     }

@@ -159,11 +159,11 @@ impl Network for FailoverHost {
     }
 
     async fn agree(&self, command: Command) -> Result<(), Error> {
-        self.local.membership.agree(command).await.map_err(Error::Host)
+        self.local.membership.agree(command).await.map_err(failed)
     }
 
     async fn remember(&self) -> Result<(), Error> {
-        self.local.membership.remember().await.map_err(Error::Host)
+        self.local.membership.remember().await.map_err(failed)
     }
 }
 

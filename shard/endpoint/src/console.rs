@@ -207,7 +207,7 @@ impl Console<'_> {
             }
             // The reason may quote a line with a password.
             Err(why) => {
-                tracing::error!(why, "the endpoint keeps the configuration that it has");
+                tracing::error!(%why, "the endpoint keeps the configuration that it has");
                 let problem = Problem::new("F0000", "the configuration is wrong, and was not reloaded");
                 Err(problem.hint("The log of synapsed says why, and so does synapsed --check."))
             }

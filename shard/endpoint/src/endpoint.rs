@@ -170,7 +170,7 @@ impl Endpoint {
         *lock(&self.tls) = Tls::load(&self.config())?;
         // A node that is resynced starts again with the configuration of its first start.
         if let Err(why) = self.reload() {
-            tracing::warn!(why, "the endpoint keeps the configuration that it has");
+            tracing::warn!(%why, "the endpoint keeps the configuration that it has");
         }
         synapse_shard_socket::hold_rounds();
         listen::start(self)?;

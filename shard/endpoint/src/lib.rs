@@ -57,6 +57,8 @@ mod types;
 mod user;
 
 pub use endpoint::{Cluster, Endpoint};
+pub use reload::NotReloaded;
+pub use tls::Unusable;
 
 /// Locks for a moment.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

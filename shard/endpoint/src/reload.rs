@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use synapse_engine_context::config::ConfigError;
 use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_context::config::reload::Reloaded;
 use synapse_engine_identity::NodeId;
 
 use crate::pool::{Cap, Slot, close_longest_idle};
-use crate::tls::Tls;
+use crate::tls::{Tls, Unusable};
 use crate::{Endpoint, lock};
 
 pub(crate) struct Configured {
@@ -30,6 +31,17 @@ impl Configured {
     }
 }
 
+/// Why an endpoint keeps the configuration that it has.
+#[derive(Debug, thiserror::Error)]
+pub enum NotReloaded {
+    /// The file is wrong.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// A certificate or a key that it names is wrong.
+    #[error(transparent)]
+    Tls(#[from] Unusable),
+}
+
 impl Endpoint {
     pub(crate) fn config(&self) -> Arc<EndpointSection> {
         Arc::clone(&lock(&self.configured).config)
@@ -39,16 +51,12 @@ impl Endpoint {
     ///
     /// # Errors
     /// What is wrong with the file. Nothing changes then.
-    pub fn reload(&self) -> Result<Vec<String>, String> {
+    pub fn reload(&self) -> Result<Vec<String>, NotReloaded> {
         let Some(file) = &self.cluster.file else {
             return Ok(Vec::new());
         };
-        let read = file.reload().and_then(|reloaded| {
-            Ok((
-                Tls::load(&reloaded.endpoint).map_err(|error| error.to_string())?,
-                reloaded,
-            ))
-        });
+        let read = file.reload().map_err(NotReloaded::from);
+        let read = read.and_then(|reloaded| Ok((Tls::load(&reloaded.endpoint)?, reloaded)));
         let (tls, Reloaded { endpoint: new, pending }) = read.inspect_err(|_| {
             // The reason may quote a line with a password.
             let warning = "the configuration is wrong, and was not reloaded; hint: `synapsed --check` says why";

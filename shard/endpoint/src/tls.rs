@@ -25,7 +25,7 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// A file of the configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("[endpoint] cannot use {}: {why}", path.display())]
-pub(crate) struct Unusable {
+pub struct Unusable {
     path: PathBuf,
     why: Cause,
 }

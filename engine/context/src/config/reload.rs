@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use toml::{Table, Value};
 
-use super::Config;
 use super::endpoint::{EndpointSection, Standalone};
+use super::{Config, ConfigError};
 
 const SECTION: &str = "endpoint";
 /// The keys of `[endpoint]` that only the clients' side reads, and that size nothing at the start.
@@ -69,14 +69,12 @@ impl File {
     ///
     /// # Errors
     /// If the daemon could not start with it, or its new values do not fit those that stay.
-    pub fn reload(&self) -> Result<Reloaded, String> {
+    pub fn reload(&self) -> Result<Reloaded, ConfigError> {
         let now = match self.table.contains_key("postgres") {
-            true => Config::load(&self.path).map(|it| it.file),
-            false => Standalone::load(&self.path).map(|it| it.file),
+            true => Config::load(&self.path)?.file,
+            false => Standalone::load(&self.path)?.file,
         };
-        let now = now
-            .map_err(|error| error.to_string())?
-            .expect("it was read from a file");
+        let now = now.expect("it was read from a file");
         let (mut endpoint, mut pending) = (self.section(SECTION).cloned().unwrap_or_default(), Vec::new());
         for section in BTreeSet::from_iter(self.table.keys().chain(now.table.keys())) {
             let [old, new] = [self, &now].map(|it| it.section(section).cloned().unwrap_or_default());
@@ -91,9 +89,13 @@ impl File {
                 }
             }
         }
-        let endpoint: EndpointSection = Value::Table(endpoint)
-            .try_into()
-            .map_err(|error: toml::de::Error| error.to_string())?;
-        endpoint.check().map(|()| Reloaded { endpoint, pending })
+        let invalid = |what| ConfigError::Invalid {
+            path: self.path.clone(),
+            what,
+        };
+        let endpoint = Value::Table(endpoint).try_into::<EndpointSection>();
+        let endpoint = endpoint.map_err(|error| invalid(error.to_string()))?;
+        endpoint.check().map_err(invalid)?;
+        Ok(Reloaded { endpoint, pending })
     }
 }

@@ -156,12 +156,15 @@ async fn whoever_waits_learns_that_the_link_has_ended() {
         tokio::task::yield_now().await;
     }
     pair.shutdown.cancel();
-    assert_eq!(asking.await.unwrap().unwrap_err(), "the link to n1:1 has ended");
+    assert_eq!(
+        asking.await.unwrap().unwrap_err().to_string(),
+        "the link to n1:1 has ended"
+    );
     for task in pair.tasks {
         task.await.unwrap();
     }
     assert_eq!(
-        n1.ask(origin("n2"), &[1]).await.unwrap_err(),
+        n1.ask(origin("n2"), &[1]).await.unwrap_err().to_string(),
         "there is no link to n2:1"
     );
     assert!(n1.waiting().is_empty() && n2.waiting().is_empty());

@@ -8,7 +8,8 @@ use super::name::SCHEME;
 
 /// What is wrong with a certificate. Callers add which one it is.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Flaw {
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum Flaw {
     #[error(transparent)]
     Pem(#[from] pem::Error),
     #[error("no X.509 certificate: {0}")]

@@ -22,7 +22,7 @@ use synapse_engine_identity::{Fingerprint, NodeId};
 use crate::{Error, Result};
 pub use authority::{Authority, Request};
 use files::Secrecy;
-pub(crate) use flaw::Flaw;
+pub use flaw::Flaw;
 pub use issued::Issued;
 pub use lifetime::{InvalidValidity, Lifetime, ValidFor};
 pub use name::{ClusterName, InvalidClusterName, PeerName, common_name, expires};

@@ -81,8 +81,8 @@ impl PeerName {
 ///
 /// # Errors
 /// When it is no X.509 certificate.
-pub fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, String> {
-    Ok(Lifetime::of(der).map_err(|flaw| flaw.to_string())?.expires)
+pub fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, Flaw> {
+    Ok(Lifetime::of(der)?.expires)
 }
 
 /// The common name of a certificate's subject, if it has exactly one.
