@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synapse_bin_console::columns::{bytes, listed, row, seconds, table};
 use synapse_bin_console::{Output, Progress};
-use synapse_shard_cells::{POINT_PATIENCE, RestorePoint};
+use synapse_shard_cells::{POINT_TIMEOUT, RestorePoint};
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
@@ -85,7 +85,7 @@ impl Backup {
             }
             Backup::Point { name } => {
                 let (point, body): (RestorePoint, _) =
-                    reach.change_slowly("/v1/cells/point", &json!({ "name": name }), POINT_PATIENCE)?;
+                    reach.change_slowly("/v1/cells/point", &json!({ "name": name }), POINT_TIMEOUT)?;
                 let nodes = listed(&point.nodes);
                 output.pass(&body, || format!("The archives of {nodes} have the restore point.\n"))?;
                 None

@@ -10,7 +10,7 @@ use serde_json::json;
 use synapse_bin_console::columns::{bytes, counted, listed, row, table};
 use synapse_bin_console::{Output, narrate};
 use synapse_shard_cells::{
-    AUDIT_PATIENCE, Audit, CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When,
+    AUDIT_TIMEOUT, Audit, CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When,
 };
 
 use crate::api::Reach;
@@ -144,7 +144,7 @@ impl Cell {
 }
 
 fn verify(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-    let (Audit { cells, findings }, body) = reach.ask_within("/v1/cells/verify", AUDIT_PATIENCE)?;
+    let (Audit { cells, findings }, body) = reach.ask_within("/v1/cells/verify", AUDIT_TIMEOUT)?;
     output.pass(&body, || match findings.is_empty() {
         true => format!("The cells {} fit together.\n", listed(&cells)),
         false => String::from_iter(findings.iter().map(|it| it.replace("; hint: ", "\n  hint: ") + "\n")),

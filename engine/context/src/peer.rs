@@ -115,13 +115,13 @@ pub struct Trying {
 
 impl Trying {
     /// A transaction that is retried for longer than this is shown to the operator.
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const REPORT_AFTER: Duration = Duration::from_secs(5);
 
     /// A description for the operator, once it takes too long.
     pub fn too_long(&self, now: Instant) -> Option<String> {
         let time = now.saturating_duration_since(self.since);
         let Trying { txn, message, .. } = self;
-        (time >= Self::PATIENCE).then(|| format!("has tried to apply {txn} for {} s: {message}", time.as_secs()))
+        (time >= Self::REPORT_AFTER).then(|| format!("has tried to apply {txn} for {} s: {message}", time.as_secs()))
     }
 }
 

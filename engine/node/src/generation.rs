@@ -45,9 +45,9 @@ pub(crate) const CAPTURE: &str = "synapsed capture";
 /// How many bytes of transactions in progress the server may hold before it streams them.
 const DECODING_BYTES: u64 = 16 << 20;
 /// How often the log repeats that peers must bring what the journal lacks.
-const JOURNAL_PATIENCE: Duration = Duration::from_secs(10);
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the registers are asked whether their disk is full. They take memory meanwhile.
-const REGISTERS_EVERY: Duration = Duration::from_millis(200);
+const REGISTERS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs one generation. Returns the error that ended it.
 pub(crate) async fn run(daemon: &Daemon) -> Result<(), Error> {
@@ -206,7 +206,7 @@ async fn apply(
 /// Ends the generation when the disk takes no more registers. That frees their memory and their files.
 async fn until_registers_do_not_fit(kernel: Arc<Mutex<NodeKernel>>) -> Result<(), Error> {
     loop {
-        tokio::time::sleep(REGISTERS_EVERY).await;
+        tokio::time::sleep(REGISTERS_INTERVAL).await;
         lock(&kernel).registers().overflow().check()?;
     }
 }
@@ -236,7 +236,7 @@ async fn journal_covers(shared: &Shared, frontier: &VersionVector) -> Result<(),
     for (origin, applied) in frontier.iter() {
         let log = shared.logs.journal.log(origin)?;
         let mut grown = shared.logs.growth.of(origin);
-        let mut said = tokio::time::interval(JOURNAL_PATIENCE);
+        let mut said = tokio::time::interval(JOURNAL_TIMEOUT);
         while log.end() < applied {
             tokio::select! {
                 () = shared.shutdown.cancelled() => return Err(Error::Stopping),

@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::writers::Writers;
 
 /// How long reading all rows may take.
-pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
+pub const AUDIT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The lock that a change of all cells holds (broadcast.sql). A prepared branch has it too.
 const BROADCAST_LOCK: &str = concat!("SELECT pg_advisory_xact_lock(", advisory!(lock broadcast), ")");
 /// Each table with a query, whose answer is null if there is nothing to say.
@@ -104,7 +104,7 @@ pub(crate) fn run<'a>(writers: &'a Writers, roster: &'a Roster) -> BoxFuture<'a,
 }
 
 async fn contents(writers: &Writers, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
-    let of = |cell| writers.ask_cell(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE);
+    let of = |cell| writers.ask_cell(cell, OfWriter::Contents(is_first), AUDIT_TIMEOUT);
     try_join_all(cells.iter().copied().map(of)).await
 }
 

@@ -42,12 +42,12 @@ mod writers;
 mod writing;
 
 pub use adding::CellPlan;
-pub use audit::{AUDIT_PATIENCE, Audit};
+pub use audit::{AUDIT_TIMEOUT, Audit};
 pub use error::{ChangeError, Error};
 pub use moves::plan::{Plan, PlannedMove};
 pub use operator::commits::{Deadlock, LockWait, Waits};
 pub use points::archive::{ArchiveError, Archiver};
-pub use points::{POINT_PATIENCE, RestorePoint};
+pub use points::{POINT_TIMEOUT, RestorePoint};
 pub use rebalance::balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
 pub use service::Moves;
 pub use status::{Cell, Moving, OpenPart, Overview, Progress};

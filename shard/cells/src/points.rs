@@ -34,7 +34,7 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 /// An attempt fails if it meets a switch of shards, or a busy node.
 const ATTEMPTS: u32 = 3;
 /// How long making a point may take.
-pub const POINT_PATIENCE: Duration = Duration::from_secs(300);
+pub const POINT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A restore point of all cells.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

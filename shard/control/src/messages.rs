@@ -173,7 +173,7 @@ pub enum NodeRequest {
     /// The node is to read its placement. The report of that comes before the answer.
     Placement,
     /// For the writer of a cluster of several cells.
-    Part(WriterRequest),
+    Branch(WriterRequest),
     /// Who waits for a lock there? These processes are branches of the endpoint's transactions that wait in some cell.
     Waits(Vec<(ServerProcess, Name)>),
     /// The endpoint ends this deadlock. The first wait is the victim's, in this node's cell. It gets no answer.

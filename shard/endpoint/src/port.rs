@@ -276,7 +276,7 @@ impl Node for Gate {
     }
 
     async fn ask(&self, request: WriterRequest) -> Option<WriterAnswer> {
-        match self.0.ask(NodeRequest::Part(request)).await? {
+        match self.0.ask(NodeRequest::Branch(request)).await? {
             Answer::Whether(whether) => Some(WriterAnswer::Whether(whether)),
             Answer::Stream(stream) => Some(WriterAnswer::Stream(stream)),
             Answer::Refused(why) => Some(WriterAnswer::Refused(why)),
@@ -290,7 +290,7 @@ impl Node for Gate {
     }
 
     fn tell(&self, request: WriterRequest) {
-        self.contact.tell(NodeRequest::Part(request));
+        self.contact.tell(NodeRequest::Branch(request));
     }
 
     fn is_gone(&self) -> bool {

@@ -26,9 +26,9 @@ pub trait Host {
     /// Returns when this writer has ended the prepared branches that it has inherited. These hold no locks, so no other
     /// wait finds them. It fails soon: such a branch may itself wait until [`Mover::recover`](crate::Mover::recover)
     /// has run.
-    fn await_inherited_parts(&self) -> impl Future<Output = Result<(), Self::Error>>;
+    fn await_inherited_branches(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// Returns when the prepared branches have ended that this cell has now. It fails soon.
-    fn await_open_parts(&self) -> impl Future<Output = Result<(), Self::Error>>;
+    fn await_open_branches(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// Returns when each member has applied the placement, and has ended the transactions that saw an earlier one.
     fn await_readers(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// Has each member apply the placement, refuse writes under earlier versions, and end its open writes of these shards.

@@ -30,7 +30,7 @@ impl<'h, H: Host> Mover<'h, H> {
     /// # Errors
     /// Writes may still be paused then, so [`Mover::recover`] must follow at once. So it must if the future is dropped.
     pub async fn send(&mut self, shards: ShardSet, target: CellName) -> Result<(), H::Error> {
-        self.host.await_inherited_parts().await?;
+        self.host.await_inherited_branches().await?;
         let (host, before) = (self.host, self.host.placement().await?);
         let id = MoveId {
             source: before.cell,

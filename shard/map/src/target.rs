@@ -15,7 +15,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
     };
     match request {
         Request::Begin(new) => {
-            host.await_inherited_parts().await?;
+            host.await_inherited_branches().await?;
             host.replace(now.version, &now.begin(new)?).await?;
             host.await_readers().await?;
         }
@@ -28,7 +28,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
                 return Err(Error::Differs(now.cell).into());
             }
             // A prepared branch that cannot end would hold up `take`, when the move can no longer be undone.
-            host.await_open_parts().await?;
+            host.await_open_branches().await?;
         }
         Request::Take(id) if receiving(id).is_ok() => return take(host, &now).await.map(|()| None),
         Request::Take(id) | Request::Stage(id) => {
@@ -43,6 +43,6 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
 /// Serves the shards that the source has given. Their rows may have half of a transaction whose other half is a
 /// prepared branch here.
 pub(crate) async fn take<H: Host>(host: &H, now: &Placement) -> Result<(), H::Error> {
-    host.await_open_parts().await?;
+    host.await_open_branches().await?;
     step(host, now, None).await.map(drop)
 }

@@ -54,7 +54,8 @@ pub enum Question {
     /// What has it decided?
     Decisions(Vec<Id>),
     /// Does it still store its prepared branches?
-    Parts(Vec<Id>),
+    #[serde(rename = "Parts")]
+    Branches(Vec<Id>),
     /// What has it decided of commits of [`CommitKind::Final`]?
     FinalDecisions(Vec<Id>),
     /// What has it decided of commits of [`CommitKind::Carried`]?
@@ -82,9 +83,9 @@ pub enum Stored {
 /// An answer to a question. It has an entry for each commit of the question, but for those that are still open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Reply {
-    /// For all questions but [`Question::Parts`].
+    /// For all questions but [`Question::Branches`].
     pub decisions: BTreeMap<Id, Decision>,
-    /// For [`Question::Parts`].
+    /// For [`Question::Branches`].
     pub branches: BTreeMap<Id, Stored>,
 }
 
@@ -112,7 +113,7 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
             let open = host.open(&ids).await?;
             reply.decisions = decisions(host, asker, ids, &open).await?;
         }
-        Question::Parts(ids) => {
+        Question::Branches(ids) => {
             let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|branch| branch.id));
             let of = |id| (id, if stored.contains(&id) { Stored::Yes } else { Stored::No });
             reply.branches = ids.into_iter().map(of).collect();
@@ -144,7 +145,7 @@ pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
     let mut outcome = Ok(());
     for (cell, ids) in grouped(host.decisions().await?) {
         let forgotten = async {
-            let branches = host.ask(cell, Question::Parts(ids)).await?.branches.into_iter();
+            let branches = host.ask(cell, Question::Branches(ids)).await?.branches.into_iter();
             let ended = Vec::from_iter(branches.filter_map(|(id, stored)| (stored == Stored::No).then_some(id)));
             match ended.is_empty() {
                 true => Ok(()),

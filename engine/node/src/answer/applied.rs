@@ -8,7 +8,7 @@ use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use tokio::time::{Instant, timeout_at};
 
 /// How often the state is checked even without a wake-up, because not everything that ends the wait causes one.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until `wanted` is applied here and no re-check is pending, until something is blocked, or until the time runs
 /// out.
@@ -36,7 +36,7 @@ pub(super) async fn applied(shared: &Shared, wanted: &VersionVector, patience_ms
             };
         }
         // Woken, timed out or shutting down: the loop checks for all of these.
-        let _ = timeout_at(deadline.min(Instant::now() + LOOK_AGAIN), applier_wakeup.changed()).await;
+        let _ = timeout_at(deadline.min(Instant::now() + POLL_INTERVAL), applier_wakeup.changed()).await;
     }
 }
 

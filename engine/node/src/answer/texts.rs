@@ -26,7 +26,7 @@ use synapse_engine_context::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
 /// asks.
-const CAPTURE_PATIENCE: Duration = Duration::from_secs(5);
+const CAPTURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node that takes back void commits waits for this one to catch up. It holds locks meanwhile.
 const CATCH_UP_MS: u32 = 2_000;
 /// Rows are held in memory until the journal has been searched for them. It is searched once for so many bytes.
@@ -107,7 +107,7 @@ pub(super) fn with_key(table: &Table, key: &[Vec<u8>]) -> Whole {
 /// keeps.
 pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc<Mutex<NodeKernel>>, Error> {
     let read = captured::read(shared, captured::flush(client).await?);
-    tokio::time::timeout(CAPTURE_PATIENCE, read)
+    tokio::time::timeout(CAPTURE_TIMEOUT, read)
         .await
         .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))?
 }
@@ -224,7 +224,7 @@ async fn known_columns(
     // Flushes what was read. Otherwise a crash could undo it here, while a peer has it under another transaction's
     // stamp.
     let end = captured::flush(&client).await?;
-    let read = tokio::time::timeout(CAPTURE_PATIENCE, captured::read(shared, end)).await;
+    let read = tokio::time::timeout(CAPTURE_TIMEOUT, captured::read(shared, end)).await;
     let Some((key, seen)) = known else {
         return Ok(texts);
     };

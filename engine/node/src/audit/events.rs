@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::daemon::Daemon;
 
 /// A state that is over sooner can be missed.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Something that holds: the entries for its beginning and its end, and their detail.
 type Fact = (&'static str, Option<&'static str>, String);
@@ -33,7 +33,7 @@ pub(super) async fn watch(daemon: &Daemon) {
         let now = of_writer(daemon);
         note(&own, &now);
         own = now;
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -119,7 +119,7 @@ pub(crate) async fn remove(
 }
 
 pub(crate) async fn parts(daemon: Arc<Daemon>) -> Json<Vec<OpenPart>> {
-    Json(daemon.moves.open_parts().await)
+    Json(daemon.moves.open_branches().await)
 }
 
 pub(crate) async fn waits(daemon: Arc<Daemon>) -> Json<Waits> {

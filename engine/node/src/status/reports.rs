@@ -17,7 +17,7 @@ use crate::daemon::Daemon;
 /// Peers are asked at most once in this time, however many ask this node.
 const FRESH: Duration = Duration::from_secs(3);
 /// How long a status waits for peers.
-const PATIENCE: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type ByNode = BTreeMap<String, Vec<String>>;
 
@@ -44,7 +44,8 @@ impl Reports {
 }
 
 async fn ask(shared: &Arc<Shared>, node: NodeId) -> Option<(String, Vec<String>)> {
-    let Ok(Ok(Answer::Problems(problems))) = timeout(PATIENCE, ask_one(shared, node, Request::Problems)).await else {
+    let Ok(Ok(Answer::Problems(problems))) = timeout(ANSWER_TIMEOUT, ask_one(shared, node, Request::Problems)).await
+    else {
         return None;
     };
     Some((node.to_string(), problems))

@@ -158,7 +158,7 @@ impl Host for Writer {
         reply.or(guesses.then_some(Ok(None))).ok_or(Failure)?
     }
 
-    async fn await_inherited_parts(&self) -> Result<(), Failure> {
+    async fn await_inherited_branches(&self) -> Result<(), Failure> {
         self.world.count(
             Event::MoveMetPart,
             !self.term.is_open() && self.term.newest().stored != 0,
@@ -167,7 +167,7 @@ impl Host for Writer {
             .await
     }
 
-    async fn await_open_parts(&self) -> Result<(), Failure> {
+    async fn await_open_branches(&self) -> Result<(), Failure> {
         let open = || {
             let now = self.term.newest();
             now.stored & !now.committed | self.term.node.prepared()

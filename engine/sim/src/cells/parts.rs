@@ -150,8 +150,8 @@ impl Writer {
             (Question::Decisions(_) | Question::FinalDecisions(_) | Question::CarriedDecisions(_), false) => {
                 Mutant::AnyWriterAnswers
             }
-            (Question::Parts(_), true) => Mutant::ForgottenBeforeCertain,
-            (Question::Parts(_), false) => Mutant::ForgottenOnOldWord,
+            (Question::Branches(_), true) => Mutant::ForgottenBeforeCertain,
+            (Question::Branches(_), false) => Mutant::ForgottenOnOldWord,
         });
         answer(&self, asker, question).await
     }
@@ -301,7 +301,7 @@ impl Host for Writer {
             Question::Decisions(_)
             | Question::FinalDecisions(_)
             | Question::CarriedDecisions(_)
-            | Question::Parts(_) => Err(()),
+            | Question::Branches(_) => Err(()),
         };
         let (world, asker) = (Rc::clone(&self.world), self.cell().id);
         let heard = async move { Some(Writer::asked(&world, cell)?.hear_question(asker, question).await) };

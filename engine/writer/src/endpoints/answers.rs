@@ -53,7 +53,7 @@ impl Endpoints {
             NodeRequest::Lives(server_run) => {
                 Answer::Whether(server_run == sql::server_run(&sql::connect(&local.shared, "probe").await?).await?)
             }
-            NodeRequest::Part(request) => host.branches.answer(request).await?,
+            NodeRequest::Branch(request) => host.branches.answer(request).await?,
             NodeRequest::Waits(named) => Answer::Waits(host.lock_waits.read(named).await?),
             NodeRequest::Deadlock(cycle) => {
                 host.lock_waits.note_deadlock(cycle);

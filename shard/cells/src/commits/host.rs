@@ -191,7 +191,7 @@ impl Host for Branches {
     }
 
     async fn ask(&self, cell: CellName, question: Question) -> Result<Reply, Error> {
-        if let Question::Parts(ids) = &question
+        if let Question::Branches(ids) = &question
             && self.node.has_ended(cell)
         {
             let branches = ids.iter().map(|id| (*id, Stored::No)).collect();

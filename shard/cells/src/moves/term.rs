@@ -256,7 +256,7 @@ impl Host for Term {
         reply.map_err(|error| StepError::InCell(cell, error))
     }
 
-    async fn await_inherited_parts(&self) -> Result<(), StepError> {
+    async fn await_inherited_branches(&self) -> Result<(), StepError> {
         if self.tenure.until_open().now_or_never().is_none() {
             let open = self
                 .node
@@ -268,7 +268,7 @@ impl Host for Term {
         self.here(opened.map_err(|_| Error::InheritedBranch))
     }
 
-    async fn await_open_parts(&self) -> Result<(), StepError> {
+    async fn await_open_branches(&self) -> Result<(), StepError> {
         let ended = async {
             let mut open = None::<Vec<i64>>;
             while open.as_ref().is_none_or(|ids| !ids.is_empty()) {

@@ -10,7 +10,7 @@ use synapse_shard_map::ShardSet;
 use synapse_shard_tables::Sizes;
 
 use crate::adding::CellPlan;
-use crate::audit::{AUDIT_PATIENCE, Audit};
+use crate::audit::{AUDIT_TIMEOUT, Audit};
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::service::Moves;
@@ -90,7 +90,7 @@ impl Moves {
     /// # Errors
     /// When a cell does not answer.
     pub fn audit(&self) -> BoxFuture<'_, Result<Audit, Error>> {
-        Box::pin(self.writers.ask_cell(CellName::MAIN, OfWriter::Audit, AUDIT_PATIENCE))
+        Box::pin(self.writers.ask_cell(CellName::MAIN, OfWriter::Audit, AUDIT_TIMEOUT))
     }
 
     /// Has a cell follow the schema, the roles and the reference tables of `main`. `None` if it has no member.

@@ -10,7 +10,7 @@ use synapse_shard_twophase::{Decision, Id, Process, Wait};
 
 use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::points::{POINT_PATIENCE, RestorePoint};
+use crate::points::{POINT_TIMEOUT, RestorePoint};
 use crate::service::Moves;
 use crate::status::OpenPart;
 use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT};
@@ -64,7 +64,7 @@ fn shown(waits: Vec<Wait>) -> Vec<LockWait> {
 
 impl Moves {
     /// The prepared branches that have not ended, in the cells whose writers answer.
-    pub fn open_parts(&self) -> BoxFuture<'_, Vec<OpenPart>> {
+    pub fn open_branches(&self) -> BoxFuture<'_, Vec<OpenPart>> {
         let of = |cell| {
             self.writers
                 .ask::<Vec<OpenPart>>(cell, OfWriter::OpenBranches, ASK_TIMEOUT)
@@ -81,7 +81,7 @@ impl Moves {
     /// When the deciding cell answers, because it then decides itself.
     pub fn settle(&self, id: Id, decision: Decision) -> BoxFuture<'_, Result<Vec<OpenPart>, Error>> {
         Box::pin(async move {
-            let mut branches = self.open_parts().await;
+            let mut branches = self.open_branches().await;
             branches.retain(|branch| branch.id == id.0.to_string());
             for branch in &branches {
                 if let Ok(deciding_cell) = branch.decider.parse()
@@ -106,7 +106,7 @@ impl Moves {
         Box::pin(async move {
             let point: Option<_> = self
                 .writers
-                .ask(CellName::MAIN, OfWriter::Point(name), POINT_PATIENCE)
+                .ask(CellName::MAIN, OfWriter::Point(name), POINT_TIMEOUT)
                 .await?;
             point.ok_or(Error::NoArchive(CellName::MAIN))
         })
