@@ -182,7 +182,7 @@ impl MoveRunner {
         let reply = synapse_shard_map::answer(&self.term, request).await;
         reply.map_err(|error| match error {
             StepError::Refused(why) => Error::Move(why),
-            StepError::InCell(_, error) => error,
+            StepError::InCell(_, error) => *error,
         })
     }
 

@@ -49,14 +49,14 @@ pub(crate) enum StepError {
     Refused(#[from] MoveError),
     /// A server or a link has failed. What was asked for may still happen.
     #[error("in cell {0}: {1}")]
-    InCell(CellName, Error),
+    InCell(CellName, Box<Error>),
 }
 
 impl StepError {
     pub(super) fn naming_cell(self) -> Error {
         match self {
             StepError::Refused(why) => Error::Move(why),
-            StepError::InCell(cell, error) => Error::InCell(cell, Box::new(error)),
+            StepError::InCell(cell, error) => Error::InCell(cell, error),
         }
     }
 }
@@ -84,7 +84,7 @@ impl Term {
     }
 
     fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, StepError> {
-        outcome.map_err(|error| StepError::InCell(self.node.shared.cell(), error))
+        outcome.map_err(|error| StepError::InCell(self.node.shared.cell(), Box::new(error)))
     }
 
     fn doing(&self, what: &str) {
@@ -253,7 +253,7 @@ impl Host for Term {
 
     async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, StepError> {
         let reply = self.ask_other(cell, request).await;
-        reply.map_err(|error| StepError::InCell(cell, error))
+        reply.map_err(|error| StepError::InCell(cell, Box::new(error)))
     }
 
     async fn await_inherited_branches(&self) -> Result<(), StepError> {
