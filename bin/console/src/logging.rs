@@ -38,6 +38,9 @@ const DIVIDED: &[(&str, &[&str])] = &[
     ("synapse_shard_mover", &["synapse_shard_cells"]),
 ];
 
+/// This crate logs the retries and long waits of all others. So a filter that asks for one of them gets those too.
+const RETRIES: &str = "synapse_wal_retry";
+
 /// These libraries say much that is of use to their authors alone. A filter that names them shows it.
 const QUIET: [&str; 3] = ["openraft", "foca", "rmcp"];
 
@@ -74,6 +77,10 @@ fn with_parts(filter: &str) -> String {
     let quiet = QUIET.iter().filter(|library| !filter.contains(**library));
     let mut all: Vec<String> = quiet.map(|library| format!("{library}=off")).collect();
     all.extend(of_parts);
+    all.extend(filter.split(',').filter_map(|directive| {
+        let (target, level) = directive.trim().rsplit_once('=').unwrap_or((directive.trim(), "trace"));
+        (target.starts_with("synapse_") && !["off", "error"].contains(&level)).then(|| format!("{RETRIES}={level}"))
+    }));
     all.push(filter.to_owned());
     all.join(",")
 }

@@ -26,6 +26,13 @@ fn a_filter_shows_a_crate_under_its_new_name() {
     assert!(with_parts("synapse_shard_mover=debug").contains("synapse_shard_cells=debug"));
 }
 
+#[test]
+fn a_filter_that_shows_a_crate_shows_its_retries_and_one_that_hides_a_crate_hides_no_others() {
+    assert!(with_parts("synapse_engine_writer=debug").contains("synapse_wal_retry=debug"));
+    assert!(with_parts("synapse_engine_writer").contains("synapse_wal_retry=trace"));
+    assert!(!with_parts("info,synapse_engine_writer=off").contains("synapse_wal_retry"));
+}
+
 /// The test runs itself once more, with such a disk.
 #[test]
 fn a_log_on_a_full_disk_ends_no_task() {
