@@ -14,7 +14,7 @@ use synapse_shard_sql::{Broadcast, Obstacle, Route};
 use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
-use crate::{broadcast, each_cell, multi_cell, one_cell, search_path};
+use crate::{broadcast, each_cell, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -77,7 +77,7 @@ fn run(
         turn.state.map.as_ref().expect("only a session with a map is routed"),
         schema,
     );
-    let placed = match decision {
+    let placed = match seed::check(turn, &route, decision) {
         Decision::OneCell(target) => one_cell::place(turn, target, needs, verdict).map(|()| Broadcast::None),
         Decision::SplitInsert => return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY))),
         Decision::MultiCellQuery => return Ok(Routed::MultiCellQuery),
@@ -90,6 +90,7 @@ fn run(
             Err(Problem::new("0A000", what).detail(&detail).hint(&hint).into())
         }
     };
+    turn.state.is_seeded |= route.sets_seed && placed.is_ok();
     match placed {
         Ok(broadcast) => Ok(Routed::Whole(Some(Check {
             broadcast,

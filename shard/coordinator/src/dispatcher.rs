@@ -46,6 +46,8 @@ pub struct Dispatcher {
     pub(crate) path: SearchPath,
     /// What the last transaction has needed that may have drawn from a sequence. `currval` has its value there.
     pub(crate) drawn_with: Option<Box<Needs>>,
+    /// Whether the session has called `setseed`.
+    pub(crate) is_seeded: bool,
     /// The shard that the last transaction counts for, until the endpoint has counted it.
     used_shard: Option<Shard>,
     /// How many statements have run in one cell, until the endpoint has counted them.

@@ -47,6 +47,7 @@ mod requests;
 mod routing;
 mod savepoints;
 mod search_path;
+mod seed;
 mod split;
 
 pub use coordinator::{Coordinator, Next};

@@ -27,7 +27,7 @@ pub(crate) fn place(turn: &mut Turn<'_>, target: Target, needs: Needs, verdict: 
     }
 }
 
-/// A statement that names no table follows its cursor, its session or its sequence.
+/// A statement that names no table follows its cursor, its session, its seed or its sequence.
 fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
     let Some(first) = turn.state.first_branch() else {
         let routing = turn.routing();
@@ -48,7 +48,8 @@ fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
         Control::Fetches(name) => Some(portals.get(name.as_bytes()).copied().or(is_bound.then_some(first))),
         _ => None,
     });
-    let cell = of_cursor.unwrap_or_else(|| changes_session(verdict).then_some(first));
+    let needs_seed = turn.state.is_seeded && verdict.route.as_ref().is_some_and(|route| route.calls_random);
+    let cell = of_cursor.unwrap_or_else(|| (changes_session(verdict) || needs_seed).then_some(first));
     join(turn, cell.unwrap_or(turn.cell()), Some(verdict))
 }
 

@@ -309,8 +309,8 @@ impl Binding<'_> {
                 {
                     Some(problem) => relay.output.error(&problem),
                     None if relay.draws > 0 && lacks_last_value(message) => {
-                        let hint =
-                            "The pool has given this session another connection. Use RETURNING, or one transaction.";
+                        let hint = "The value is on another server connection, of an earlier transaction or of \
+                                    another cell. Use RETURNING, or the result of nextval.";
                         relay.output.error(&Problem::of(message).hint(hint));
                     }
                     None => relay.output.push(FromServer::Error, message.body),

@@ -157,6 +157,8 @@ impl Router<'_> {
         let (name, tables) = (function_name(call), self.tables);
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
+        self.route.sets_seed |= name == "setseed";
+        self.route.calls_random |= matches!(name, "random" | "random_normal" | "array_sample" | "array_shuffle");
         self.route.tenants.has_others |= tables.arguments.contains_key(name);
         if let Some(argument) = tables.arguments.get(name) {
             let value = call.args().iter().enumerate().find_map(|(at, value)| match value {

@@ -51,6 +51,10 @@ pub struct Route {
     pub announces_reads: bool,
     /// Whether the text locks rows. No guard sees that.
     pub locks_rows: bool,
+    /// Whether the text calls `setseed`.
+    pub sets_seed: bool,
+    /// Whether the text calls a function whose results follow that seed.
+    pub calls_random: bool,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
