@@ -16,3 +16,11 @@ pub enum Error {
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
 }
+
+impl Error {
+    /// Whether the request's time has run out.
+    #[must_use]
+    pub fn is_timeout(&self) -> bool {
+        matches!(self, Error::Transport(ureq::Error::Timeout(_)))
+    }
+}

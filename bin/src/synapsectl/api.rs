@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use synapse_bin_api::{Error, Reply, Request};
-use synapse_engine_node::Config;
+use synapse_engine_node::{Config, ConfigError};
 
 use crate::exit::{Exit, Failure};
 
@@ -43,7 +43,9 @@ struct Refusal {
 impl Reach {
     /// The configuration of `--config`, or the installed one. Its token never goes to a daemon that was named otherwise.
     pub(crate) fn config(&self) -> anyhow::Result<Option<Config>> {
-        let load = |path: &PathBuf| Config::load(path).map_err(|error| Failure::new(Exit::Usage, error.to_string()));
+        let hint = "without this file, give --api and --token-file to reach a running daemon";
+        let unusable = |error: ConfigError| Failure::new(Exit::Usage, error.to_string()).hint(hint);
+        let load = |path: &PathBuf| Config::load(path).map_err(unusable);
         let named = self.api.is_some() || environment("SYNAPSE_API").is_some();
         let installed = Some(PathBuf::from(INSTALLED)).filter(|path| !named && path.exists());
         Ok(self.config.as_ref().or(installed.as_ref()).map(load).transpose()?)
@@ -164,7 +166,18 @@ impl Call {
     }
 
     fn send(&self, timeout: Duration) -> Result<Reply, Failure> {
-        self.0.send_blocking(timeout).map_err(|error| self.lost(&error))
+        self.0.send_blocking(timeout).map_err(|error| match error.is_timeout() {
+            true => {
+                let what = format!(
+                    "{}: no answer within {}",
+                    self.0.url(),
+                    humantime::format_duration(timeout)
+                );
+                Failure::new(Exit::Unreachable, what)
+                    .hint("is synapsed running there, and neither stopped nor overloaded?")
+            }
+            false => self.lost(&error),
+        })
     }
 
     fn unreachable(&self, error: &Error) -> Failure {

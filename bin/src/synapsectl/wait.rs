@@ -5,10 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use serde::Deserialize;
 
-use crate::api::{ANSWER_TIMEOUT, Reach};
+use crate::api::Reach;
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::bytes;
+
+/// A daemon ends its wait within two seconds of the time limit. One that takes this much longer does not run.
+const OVERRUN_MAX: Duration = Duration::from_secs(5);
 
 /// Wait until every node has applied all transactions committed so far
 #[derive(Args)]
@@ -43,7 +46,7 @@ struct Behind {
 impl Wait {
     pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let path = format!("/v1/wait?timeout_ms={}", self.timeout.as_millis());
-        let (waited, body) = reach.ask_within::<Waited>(&path, self.timeout.saturating_add(ANSWER_TIMEOUT))?;
+        let (waited, body) = reach.ask_within::<Waited>(&path, self.timeout.saturating_add(OVERRUN_MAX))?;
         output.pass(&body, || waited.text())?;
         Ok(waited.exit())
     }

@@ -1,7 +1,7 @@
 use std::process::ExitCode;
 
 use synapse_bin_console::Output;
-use synapse_engine_node::{Checked, Config, Error, check, endpoint_findings, store_misfit};
+use synapse_engine_node::{Checked, Config, Error, certificate_finding, check, endpoint_findings, store_misfit};
 use synapse_engine_setup::{Finding, Level};
 
 /// The longest fix that is printed in full. A longer one is the administrator's script, which has its own flag.
@@ -58,6 +58,7 @@ pub(crate) async fn run(config: &Config, output: Output) -> ExitCode {
 async fn check_all(config: &Config) -> Result<Checked, Error> {
     let mut checked = check(config).await?;
     checked.findings.extend(endpoint_findings(config).await?);
+    checked.findings.extend(certificate_finding(config));
     Ok(checked)
 }
 

@@ -129,6 +129,7 @@ async fn a_writer_whose_server_takes_no_new_connections_is_replaced() {
         has(&cluster.console(other, "RECONNECT").await, "RECONNECT");
         client.value(&format!("INSERT INTO t VALUES ({id})")).await;
         cluster.until_problem(writer, why).await;
+        has(&cluster.ctl(writer, &["health"]).await, "unhealthy");
         signal(postmaster.into(), Signal::CONT);
     }
 }

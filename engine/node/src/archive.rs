@@ -53,9 +53,14 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
         return Ok(());
     };
     let mut schedule = Schedule::every(RETRY_DELAY).until(&shared.shutdown);
+    let mut logged = None;
     while !shared.shutdown.is_cancelled() {
         if let Err(error) = archive(&daemon, section).await {
-            tracing::error!(%error, "cannot archive WAL until an operator fixes the cause; the replication slot retains it meanwhile");
+            // The same cause is news again once WAL has been stored meanwhile.
+            let failure = Some((error.to_string(), daemon.archived.borrow().durable));
+            if std::mem::replace(&mut logged, failure) != logged {
+                tracing::error!(%error, "cannot archive WAL until an operator fixes the cause; the replication slot retains it meanwhile");
+            }
             daemon.archived.send_modify(|now| now.error = Some(error.to_string()));
         }
         if !schedule.wait().await {

@@ -12,6 +12,7 @@ use synapse_engine_context::sql;
 use synapse_engine_context::state::State;
 use synapse_engine_identity::NodeId;
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
+use synapse_engine_setup::Finding;
 use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 
@@ -41,6 +42,17 @@ pub(crate) fn load(config: &mut Config) -> Result<Keys, Error> {
         config.cluster.join.retain(|peer| Some(peer) != own.as_ref());
     }
     load_keys(config.tls.clone(), issued, &name(config))
+}
+
+/// What keeps a node from starting with the certificate that it has. One that has none yet is not asked for it.
+#[must_use]
+pub fn certificate_finding(config: &Config) -> Option<Finding> {
+    let is_there = (config.tls.as_ref()).map_or_else(|| issued(config).exists(), |tls| tls.certificate.exists());
+    let error = is_there.then(|| load_keys(config.tls.clone(), issued(config), &name(config)).err())??;
+    // This may run as another user than the daemon does.
+    let is_unread = matches!(error, Error::Link(synapse_engine_transport::Error::File { .. }));
+    let finding = if is_unread { Finding::warning } else { Finding::unmet };
+    Some(finding(format!("this node's certificate cannot be loaded: {error}")))
 }
 
 /// Those of `[tls]`, or else the issued ones. They have to be of `name`.

@@ -286,13 +286,15 @@ fn report_failure(
 
 fn trouble(shared: &Shared, error: &Error) {
     if error.class() == ErrorClass::Transient {
-        tracing::warn!(%error, "replication was interrupted; retrying");
         let said = if error.is_disk_full() {
             format!("{error}; hint: {MAKE_ROOM}")
         } else {
             error.to_string()
         };
-        *shared.server.trouble.lock().expect(UNPOISONED) = Some(said);
+        let before = shared.server.trouble.lock().expect(UNPOISONED).replace(said.clone());
+        if before != Some(said) {
+            tracing::warn!(%error, "replication was interrupted; retrying");
+        }
         shared.server.enter(Phase::Starting);
         return;
     }

@@ -205,7 +205,9 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         cluster: shared.config.cluster.name.to_string(),
         state: state(&phase, &problems, &damaged),
         streaming: matches!(phase, Phase::Streaming),
-        unusable: problems::unusable(daemon).or_else(|| slot.silence()),
+        unusable: problems::unusable(daemon)
+            .or_else(|| slot.silence())
+            .or_else(|| daemon.writer.refusal_of_logins()),
         version: env!("CARGO_PKG_VERSION"),
         pg_version: shared.server.version.lock().expect(UNPOISONED).clone(),
         captured_lsn: captured.unwrap_or_default().to_string(),

@@ -80,6 +80,12 @@ impl Writer {
         self.host.local.gates.writer().is_some()
     }
 
+    /// Why its server takes no new connections, as in a smart shutdown, if an endpoint has found that.
+    #[must_use]
+    pub fn refusal_of_logins(&self) -> Option<String> {
+        health::unable(&self.host.local).filter(|why| why.starts_with(NO_LOGINS))
+    }
+
     /// Asks all members.
     pub fn overview(&self) -> BoxFuture<'_, Overview> {
         Box::pin(async move {

@@ -41,3 +41,23 @@ fn a_failure_speaks_in_the_daemons_words() {
         "the daemon answered 500 oops"
     );
 }
+
+#[test]
+fn a_daemon_that_is_silent_and_a_file_that_is_wrong_have_their_ways_out() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let reach = Reach {
+        api: Some(silent.local_addr().unwrap().to_string()),
+        ..Reach::default()
+    };
+    let error = reach.get("/healthz", Duration::from_millis(50)).unwrap_err();
+    assert!(error.to_string().contains("no answer within 50ms\nhint: "), "{error}");
+    let reach = Reach {
+        config: Some(PathBuf::from("/dev/null")),
+        ..Reach::default()
+    };
+    let error = reach.url("/healthz").unwrap_err();
+    assert!(
+        error.to_string().contains("hint: without this file, give --api"),
+        "{error}"
+    );
+}

@@ -27,6 +27,13 @@ async fn a_server_that_lacks_something_is_told_what_and_how_to_mend_it() {
     assert_eq!(met.status.code(), Some(0), "{}", String::from_utf8_lossy(&met.stdout));
 
     cluster.stop("n2", What::Engine).await;
+    let certificate = config.with_file_name("tls").join("node.crt");
+    let good = std::fs::read(&certificate).unwrap();
+    std::fs::write(&certificate, "junk").unwrap();
+    let broken = synapsed(&config, &["--check"]);
+    assert_eq!(broken.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&broken.stdout).contains("certificate cannot be loaded"));
+    std::fs::write(&certificate, good).unwrap();
     cluster
         .sql(
             "n2",

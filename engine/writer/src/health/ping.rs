@@ -16,7 +16,7 @@ use tokio_postgres::Row;
 
 use crate::error::Error;
 use crate::gates::Liveness;
-use crate::health::logins;
+use crate::health::{FROZEN, logins};
 use crate::host::FailoverHost;
 
 /// Whether commits wait for capture, the prepared transactions, and whether a standby is missing. It locks no table of the
@@ -42,8 +42,10 @@ pub(crate) async fn run(host: &FailoverHost, unusable: &Unusable) {
         };
         local.gates.general().server = Liveness::Down(why.clone());
         local.gates.shut();
-        if is_of_logins {
+        if is_of_logins || why == FROZEN {
             tracing::warn!(why, "this node takes no clients of endpoints");
+        }
+        if is_of_logins {
             let takes_logins = || async { logins::refusal(local).await.is_none() };
             poll("the server's logins", local.config.failover_after, takes_logins).await;
         }
