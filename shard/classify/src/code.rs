@@ -111,7 +111,7 @@ impl Code {
     fn mentions(&mut self, setting: &str, does: Leaves) {
         self.own |= does;
         if setting == "seed" && does == Leaves::SETS {
-            self.own |= Leaves::PINS;
+            self.names(Use::Call, "setseed");
         } else if setting.contains('.') && !is_computed(setting) {
             self.settings.insert(setting.to_owned());
         }

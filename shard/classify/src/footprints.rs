@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Shards, Tables};
+use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Seed, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
@@ -25,8 +25,6 @@ pub struct Sources {
 struct Found {
     footprint: Footprint,
     key_types: u8,
-    /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
-    has_reference: bool,
 }
 
 impl Found {
@@ -45,7 +43,6 @@ impl Found {
         Found {
             footprint,
             key_types: 1 << key_type as u8,
-            has_reference: false,
         }
     }
 
@@ -53,7 +50,6 @@ impl Found {
         Found {
             footprint: self.footprint.and(other.footprint),
             key_types: self.key_types | other.key_types,
-            has_reference: self.has_reference || other.has_reference,
         }
     }
 }
@@ -125,6 +121,17 @@ impl Sources {
     }
 }
 
+/// What code that no catalogue has, a `DO` block, does with the seed.
+pub(crate) fn seed_of(code: &Code, tables: &Tables) -> Seed {
+    let of_word = |(how, word): &(Use, String)| match how {
+        Use::Call => [Some(Footprint::of_built_in(word)), tables.calls.get(word).copied()],
+        Use::Write => [tables.reads.get(word).copied(), tables.writes.get(word).copied()],
+        Use::Read | Use::Implicit | Use::Login => [tables.reads.get(word).copied(), None],
+    };
+    let footprints = code.uses.iter().flat_map(of_word).flatten();
+    footprints.fold(Footprint::NONE, Footprint::and).seed
+}
+
 /// What a word of a source needs if it names a table.
 fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
     let mut footprints = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Footprint::MAIN))));
@@ -133,10 +140,10 @@ fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
         for relation in relations {
             *found = found.and(match &relation.distribution {
                 Distribution::View => Found::default(),
-                Distribution::Reference => Found {
+                Distribution::Reference => Found::at(Footprint {
                     has_reference: true,
-                    ..Found::default()
-                },
+                    ..Footprint::NONE
+                }),
                 Distribution::Main => Found::at(Footprint::MAIN),
                 Distribution::Tenant => Found::of_sharded(KeyType::Text),
                 Distribution::Sharded(table) => Found::of_sharded(table.key_type),
@@ -162,7 +169,7 @@ fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
             true => Broadcast::Code,
             false => Broadcast::None,
         },
-        has_transition_table: false,
+        ..Footprint::NONE
     };
     let of_word = |(how, word): &(Use, String)| match how {
         Use::Call => Found::at(Footprint::of_built_in(word)),

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::{Node, StmtList};
-use synapse_shard_sql::{Route, Text};
+use synapse_shard_sql::{Route, Seed, Text};
 
 use crate::code::unreplicated;
+use crate::footprints::seed_of;
 use crate::leaves::INTERPRETING;
 use crate::{Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict, control};
 
@@ -37,6 +38,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             freshness,
             verdict,
             code: Leaves::NOTHING,
+            seed: Seed::UNUSED,
             nodes_left: NODES_PER_BYTE_MAX * (text.len() + 1),
         };
         let mut resets = Vec::new();
@@ -105,6 +107,8 @@ pub(crate) struct Judge<'a> {
     pub(crate) verdict: Verdict,
     /// What the code behind the names so far may leave.
     pub(crate) code: Leaves,
+    /// What the `DO` blocks so far do with the seed.
+    seed: Seed,
     pub(crate) nodes_left: usize,
 }
 
@@ -133,7 +137,9 @@ impl Judge<'_> {
             let literals = crate::literals(sql.as_bytes()).filter(|_| is_intact);
             let literals = &literals.unwrap_or_default();
             let tables = (self.freshness == Freshness::Current).then_some(tables);
-            let route = Route::of(tree, Text { sql, literals }, tables);
+            let mut route = Route::of(tree, Text { sql, literals }, tables);
+            route.seed = route.seed.and(self.seed);
+            route.seed.sets |= self.verdict.controls.contains(&Control::Sets("seed".to_owned()));
             self.verdict.literals_matter |= route.literals_matter;
             self.verdict.route = Some(Arc::new(route));
         }
@@ -315,6 +321,9 @@ impl Judge<'_> {
         self.verdict.literals_matter = true;
         for source in block.args().iter().filter_map(|part| part.arg().as_str()) {
             let code = Code::scan(source);
+            if let Some(tables) = &self.catalog.tables {
+                self.seed = self.seed.and(seed_of(&code, tables));
+            }
             let named = code
                 .uses
                 .iter()

@@ -90,7 +90,7 @@ fn run(
             Err(Problem::new("0A000", what).detail(&detail).hint(&hint).into())
         }
     };
-    turn.state.is_seeded |= route.sets_seed && placed.is_ok();
+    turn.state.is_seeded |= route.seed.sets && placed.is_ok();
     match placed {
         Ok(broadcast) => Ok(Routed::Whole(Some(Check {
             broadcast,

@@ -48,7 +48,7 @@ fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
         Control::Fetches(name) => Some(portals.get(name.as_bytes()).copied().or(is_bound.then_some(first))),
         _ => None,
     });
-    let needs_seed = turn.state.is_seeded && verdict.route.as_ref().is_some_and(|route| route.calls_random);
+    let needs_seed = turn.state.is_seeded && verdict.route.as_ref().is_some_and(|route| route.seed.draws);
     let cell = of_cursor.unwrap_or_else(|| (changes_session(verdict) || needs_seed).then_some(first));
     join(turn, cell.unwrap_or(turn.cell()), Some(verdict))
 }

@@ -30,6 +30,7 @@ mod pieces;
 mod restrictions;
 mod route;
 mod scope;
+mod seed;
 mod split;
 mod statements;
 mod tables;
@@ -45,6 +46,7 @@ pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
+pub use seed::Seed;
 pub use split::{InsertRows, RowSource, Split};
 pub use tables::{
     Argument, Distribution, Footprint, ForeignKey, KeyType, Relation, Sharded, Shards, Tables, UniqueKey,

@@ -157,8 +157,6 @@ impl Router<'_> {
         let (name, tables) = (function_name(call), self.tables);
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
-        self.route.sets_seed |= name == "setseed";
-        self.route.calls_random |= matches!(name, "random" | "random_normal" | "array_sample" | "array_shuffle");
         self.route.tenants.has_others |= tables.arguments.contains_key(name);
         if let Some(argument) = tables.arguments.get(name) {
             let value = call.args().iter().enumerate().find_map(|(at, value)| match value {
@@ -190,6 +188,7 @@ impl Router<'_> {
             self.needs_main(name);
         }
         self.route.broadcast = self.route.broadcast.max(footprint.broadcast);
+        self.route.seed = self.route.seed.and(footprint.seed);
         if footprint.has_transition_table && self.route.indivisible.is_none() {
             self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
         }

@@ -11,7 +11,7 @@ use crate::keys::Values;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
-use crate::{Broadcast, Key, Obstacle, Tables, Text, Value};
+use crate::{Broadcast, Key, Obstacle, Seed, Tables, Text, Value};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -51,10 +51,8 @@ pub struct Route {
     pub announces_reads: bool,
     /// Whether the text locks rows. No guard sees that.
     pub locks_rows: bool,
-    /// Whether the text calls `setseed`.
-    pub sets_seed: bool,
-    /// Whether the text calls a function whose results follow that seed.
-    pub calls_random: bool,
+    /// What the text and its code do with the seed of `random()`.
+    pub seed: Seed,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -119,15 +117,7 @@ impl Route {
         }
         let (unknown, literals_matter) = (Tables::default(), Cell::new(tree.len() > 1));
         let values = Values { text, literals_matter };
-        let mut router = Router {
-            tables: tables.unwrap_or(&unknown),
-            values: &values,
-            route: Route::default(),
-            has_names: false,
-            has_tenant: false,
-            sets_sequence: false,
-            needs_a_key: None,
-        };
+        let mut router = Router::new(tables.unwrap_or(&unknown), &values);
         let mut is_checked = false;
         for statement in tree {
             let keys = router.route.keys.len();

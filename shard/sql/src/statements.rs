@@ -34,7 +34,19 @@ pub(crate) enum Does {
     Other,
 }
 
-impl Router<'_> {
+impl<'a> Router<'a> {
+    pub(crate) fn new(tables: &'a Tables, values: &'a Values<'a>) -> Self {
+        Router {
+            tables,
+            values,
+            route: Route::default(),
+            has_names: false,
+            has_tenant: false,
+            sets_sequence: false,
+            needs_a_key: None,
+        }
+    }
+
     pub(crate) fn needs_main(&mut self, name: &str) {
         self.route.main.get_or_insert_with(|| name.to_owned());
     }
@@ -88,7 +100,8 @@ impl Router<'_> {
             Node::TruncateStmt(truncate) => self.truncate(truncate),
             Node::DoStmt(_) | Node::RefreshMatViewStmt(_) => self.broadcasts(Broadcast::Block, "this statement"),
             Node::ExecuteStmt(_) => {
-                self.has_names = true;
+                // Only the server knows the statement's text.
+                (self.has_names, self.route.seed.draws) = (true, true);
                 self.utility();
             }
             Node::TransactionStmt(transaction) => return self.transaction(transaction.kind),
@@ -120,7 +133,12 @@ impl Router<'_> {
             | Node::UnlistenStmt(_) => {}
             Node::ListenStmt(_) => self.needs_main("LISTEN"),
             Node::NotifyStmt(_) => self.needs_main("NOTIFY"),
-            Node::PrepareStmt(_) => self.needs_main("PREPARE"),
+            Node::PrepareStmt(prepare) => {
+                let mut prepared = Router::new(self.tables, self.values);
+                prepared.query(prepare.query());
+                self.route.seed.sets |= prepared.route.seed.sets;
+                self.needs_main("PREPARE");
+            }
             Node::LoadStmt(_) => self.needs_main("LOAD"),
             Node::LockStmt(lock) if lock.mode == ACCESS_SHARE => {
                 for relation in lock.relations() {

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Serialize};
 
-use crate::Broadcast;
+use crate::{Broadcast, Seed};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -46,7 +46,7 @@ pub struct Tables {
     pub reads: HashMap<String, Footprint>,
     /// The footprint of the code that a write of a relation runs.
     pub writes: HashMap<String, Footprint>,
-    /// The footprints of functions. Each that may read a table is here.
+    /// The footprints of functions. Each that may read a table, or use the seed, is here.
     pub calls: HashMap<String, Footprint>,
     /// The footprint of all operators and casts, which any query may have.
     pub implicit: Footprint,
@@ -159,6 +159,12 @@ pub struct Footprint {
     pub broadcast: Broadcast,
     /// Whether the code is a trigger that gets all rows of its statement at once.
     pub has_transition_table: bool,
+    /// Whether the code may read a reference table. Any cell suits it then.
+    #[serde(default)]
+    pub has_reference: bool,
+    /// What the code does with the seed of its session.
+    #[serde(default)]
+    pub seed: Seed,
 }
 
 /// Which rows of sharded tables code uses.
@@ -174,26 +180,30 @@ pub enum Shards {
 }
 
 impl Footprint {
-    /// Code that uses an unsharded table, or the state of one server.
-    pub const MAIN: Footprint = Footprint {
-        main: true,
+    /// Code that can run in any cell.
+    pub const NONE: Footprint = Footprint {
+        main: false,
         shards: Shards::None,
         broadcast: Broadcast::None,
         has_transition_table: false,
+        has_reference: false,
+        seed: Seed::UNUSED,
+    };
+    /// Code that uses an unsharded table, or the state of one server.
+    pub const MAIN: Footprint = Footprint {
+        main: true,
+        ..Footprint::NONE
     };
     /// Code that may write a reference table, or change the schema.
     pub const BROADCASTS: Footprint = Footprint {
-        main: false,
-        shards: Shards::None,
         broadcast: Broadcast::Code,
-        has_transition_table: false,
+        ..Footprint::NONE
     };
     /// Code that may do anything.
     pub const EVERYWHERE: Footprint = Footprint {
         main: true,
         shards: Shards::All,
-        broadcast: Broadcast::Code,
-        has_transition_table: false,
+        ..Footprint::BROADCASTS
     };
 
     /// The footprint of code that runs both.
@@ -204,6 +214,8 @@ impl Footprint {
             shards: self.shards.max(other.shards),
             broadcast: self.broadcast.max(other.broadcast),
             has_transition_table: self.has_transition_table || other.has_transition_table,
+            has_reference: self.has_reference || other.has_reference,
+            seed: self.seed.and(other.seed),
         }
     }
 
@@ -218,7 +230,10 @@ impl Footprint {
                 broadcast: Broadcast::Schema,
                 ..Footprint::MAIN
             },
-            (false, false) => Footprint::default(),
+            (false, false) => Footprint {
+                seed: Seed::of_built_in(name),
+                ..Footprint::NONE
+            },
         }
     }
 }
@@ -240,6 +255,21 @@ pub(crate) enum Resolved<'a> {
 }
 
 impl Tables {
+    /// Whether a function of this name may read a table.
+    #[must_use]
+    pub fn may_read(&self, function: &str) -> bool {
+        // A daemon of 0.2.0 gives a reader of reference tables an empty footprint.
+        self.calls.get(function).is_some_and(|&found| {
+            let seed = found.seed;
+            seed == Seed::UNUSED
+                || found
+                    != Footprint {
+                        seed,
+                        ..Footprint::NONE
+                    }
+        })
+    }
+
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {
         let all = self.relations.get(name).into_iter().flatten();
         all.filter(|relation| schema.is_none_or(|schema| schema == relation.schema))

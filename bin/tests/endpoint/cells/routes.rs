@@ -14,7 +14,7 @@ use crate::twin::Twin;
 use crate::{has, start};
 
 const SCHEMA: &str = include_str!("routes.sql");
-const SHARD: &str = "SELECT synapse.shard_table(name::regclass, 'k', name = 'a') FROM unnest('{a, e, f, s, watched, audited, counted}'::text[]) AS name";
+const SHARD: &str = "SELECT synapse.shard_table(name::regclass, 'k', name = 'a') FROM unnest('{a, e, f, s, watched, audited, counted, drawn}'::text[]) AS name";
 const ROWS: &str = "INSERT INTO a SELECT id, id % 8, id % 5 FROM generate_series(1, 16) AS id;
     INSERT INTO e SELECT id, id % 7 + 1, id % 3 FROM generate_series(1, 12) AS id;
     INSERT INTO f SELECT id, k, n, id FROM a WHERE id % 3 > 0; INSERT INTO u VALUES (1)";

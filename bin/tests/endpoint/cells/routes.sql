@@ -8,7 +8,11 @@ CREATE TABLE u (id int PRIMARY KEY);
 CREATE TABLE watched (k int PRIMARY KEY);
 CREATE TABLE audited (k int PRIMARY KEY, other int);
 CREATE TABLE counted (id serial PRIMARY KEY, k int NOT NULL);
+CREATE TABLE drawn (k int PRIMARY KEY, lot float8 DEFAULT random());
 CREATE VIEW v AS TABLE a;
+CREATE FUNCTION lot() RETURNS float8 LANGUAGE sql AS 'SELECT random()';
+CREATE FUNCTION lots() RETURNS float8 LANGUAGE sql RETURN lot() + lot();
+CREATE FUNCTION sow() RETURNS void LANGUAGE plpgsql AS $$ BEGIN SET seed = 0.5; END $$;
 CREATE FUNCTION counts() RETURNS bigint LANGUAGE sql RETURN (SELECT count(*) FROM a);
 CREATE FUNCTION total(a) RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM e';
 CREATE FUNCTION count_of(least_n int, p_key int) RETURNS bigint LANGUAGE sql AS $$

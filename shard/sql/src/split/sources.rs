@@ -89,7 +89,7 @@ impl Router<'_> {
                 Node::SubLink(_) => return false,
                 Node::FuncCall(call) => {
                     let name = function_name(call);
-                    if self.tables.arguments.contains_key(name) || self.tables.calls.contains_key(name) {
+                    if self.tables.arguments.contains_key(name) || self.tables.may_read(name) {
                         return false;
                     }
                 }
