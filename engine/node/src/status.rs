@@ -268,6 +268,7 @@ fn warnings(
     warnings.extend(daemon.moves.point_failure());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
+    warnings.extend(daemon.keys.warning());
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
     warnings.extend(problems::of_other_cells(&view));

@@ -45,8 +45,15 @@ async fn a_new_certificate_is_taken_and_a_bad_one_is_not() {
         )
         .await;
     }
+    let warns = async || {
+        cluster.status("n1").await["warnings"]
+            .to_string()
+            .contains("its old certificate")
+    };
+    assert!(warns().await);
     std::fs::write(&certificate, kept).unwrap();
     reload(&cluster, "n1", "loaded the new certificate, key and authority").await;
+    assert!(!warns().await);
 
     cluster.sql("n1", "INSERT INTO t VALUES (1)").await;
     cluster.sql("n2", "INSERT INTO t VALUES (2)").await;

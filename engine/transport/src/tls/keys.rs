@@ -44,6 +44,8 @@ pub struct Keys {
     issued: Issued,
     trust: Mutex<Arc<Trust>>,
     current: watch::Sender<Arc<TlsMaterial>>,
+    /// Why the files could not be read the last time.
+    failure: Mutex<Option<String>>,
     /// The certificate of this node that a peer has called revoked.
     called_revoked: watch::Sender<Option<Fingerprint>>,
 }
@@ -61,6 +63,7 @@ impl Keys {
             issued,
             trust: Mutex::new(trust),
             current,
+            failure: Mutex::new(None),
             called_revoked: watch::Sender::new(None),
         })
     }
@@ -91,7 +94,20 @@ impl Keys {
     /// keys stay in use then.
     pub fn reload(&self) -> Result<()> {
         let trust = self.trust.lock().unwrap_or_else(PoisonError::into_inner);
-        self.rebuild(&trust)
+        let reloaded = self.rebuild(&trust);
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = reloaded.as_ref().err().map(Error::to_string);
+        reloaded
+    }
+
+    /// For the status: the last [`reload`](Keys::reload) has failed, and so would the next start.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let hint = "hint: mend the files, and send the daemon SIGHUP";
+        Some(format!(
+            "the node goes on with its old certificate, and cannot start again: {}; {hint}",
+            failure.as_ref()?
+        ))
     }
 
     /// Follows what the members have agreed on.
