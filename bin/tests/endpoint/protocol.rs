@@ -364,6 +364,13 @@ async fn the_console_pauses_resumes_and_kills() {
         cluster.console("n1", "RESUME").await
     };
     assert_eq!(tokio::join!(cluster.console("n1", "PAUSE"), resume).0, "E55000 ZI");
+    let mut console = Raw::connect(cluster.port("n1"), &[("user", "postgres"), ("database", "pgbouncer")]).await;
+    console.cancel().await;
+    console.send("Q PAUSE").await;
+    cluster.until_console("n1", "SHOW CONFIG", "(paused,true)").await;
+    console.cancel().await;
+    assert_eq!(console.read("Z").await, "E57014 ZI");
+    has(&console.query("SHOW CONFIG").await, "(paused,false)");
     cluster.sql("n1", &format!("SELECT pg_terminate_backend({pid})")).await;
     assert_eq!(clients[0].read("Z").await, "E57P01 closed");
     let _blocker = cluster.blocker("n1").await;

@@ -24,7 +24,7 @@ struct Call {
 
 /// `client` says who it is, and from where.
 pub(crate) async fn run(audit: &Audit, socket: &mut Box<dyn Duplex>, client: Act) -> Result<(), Error> {
-    let mut talk = Talk::begin();
+    let mut talk = Talk::begin(None);
     while let Some(command) = talk.next(socket).await? {
         match record(audit, &client, &command).await {
             Ok(()) => put(&mut talk.out, FromServer::CommandComplete, &[b"RECORD\0"]),

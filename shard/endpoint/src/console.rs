@@ -2,20 +2,22 @@
 
 mod show;
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_audit::{Act, Outcome};
 use synapse_shard_control::Role;
-use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
+use synapse_shard_relay::{Problem, cancelled};
 use synapse_wal_client::Duplex;
 use synapse_wal_retry::Schedule;
 use tokio::time::sleep;
 
 use crate::Endpoint;
 use crate::agent::unrecorded;
-use crate::clients::{Activity, Seen};
+use crate::clients::{Activity, Client, Seen, Who};
 use crate::pool::{Error, read_message, write_all, write_message};
 
 /// How often `PAUSE` looks for clients that still hold a connection.
@@ -52,6 +54,14 @@ const OF_DRIVERS: [&str; 16] = [
 struct Console<'a> {
     endpoint: &'a Endpoint,
     database: &'a str,
+    /// The session, as a cancel request finds it.
+    session: Arc<Client>,
+}
+
+impl Drop for Console<'_> {
+    fn drop(&mut self) {
+        self.endpoint.consoles.remove(&self.session);
+    }
 }
 
 /// A session that the endpoint answers by itself.
@@ -61,12 +71,16 @@ pub(crate) struct Talk {
 }
 
 impl Talk {
-    pub(crate) fn begin() -> Talk {
+    /// Without a `session` the client gets a key that cancels nothing.
+    pub(crate) fn begin(session: Option<&Client>) -> Talk {
         let mut out = Vec::new();
         for parameter in PARAMETERS {
             put(&mut out, FromServer::ParameterStatus, &[parameter.as_bytes(), b"\0"]);
         }
-        put(&mut out, FromServer::BackendKeyData, &[&[0; 8]]);
+        match session {
+            Some(session) => session.put_key(&mut out),
+            None => put(&mut out, FromServer::BackendKeyData, &[&[0; 8]]),
+        }
         Talk { out }
     }
 
@@ -89,10 +103,11 @@ impl Talk {
 pub(crate) async fn run(
     endpoint: &Endpoint,
     socket: &mut Box<dyn Duplex>,
-    (name, role): (&str, &Role),
+    (who, role): (&Who, &Role),
     client: Act,
     database: &str,
 ) -> Result<(), Error> {
+    let name = &*who.role;
     let lacks = |group| {
         Problem::new(
             "42501",
@@ -102,8 +117,15 @@ pub(crate) async fn run(
     if !role.monitors {
         return Err(lacks("pg_monitor").into());
     }
-    let (console, mut talk) = (Console { endpoint, database }, Talk::begin());
-    while let Some(command) = talk.next(socket).await? {
+    let session = endpoint.consoles.add(who.clone(), usize::MAX);
+    let console = Console {
+        endpoint,
+        database,
+        session: session.expect("the consoles have no limit of their own"),
+    };
+    console.session.attach().await;
+    let mut talk = Talk::begin(Some(&console.session));
+    while let Some(command) = console.next(&mut talk, socket).await? {
         let command = command.to_uppercase();
         let words: Vec<&str> = command.trim_end().trim_end_matches(';').split_whitespace().collect();
         let done = match words[..] {
@@ -167,6 +189,18 @@ fn unknown() -> Problem {
 }
 
 impl Console<'_> {
+    /// A cancel request between two commands hits neither.
+    async fn next(&self, talk: &mut Talk, socket: &mut Box<dyn Duplex>) -> Result<Option<String>, Error> {
+        let mut command = pin!(talk.next(socket));
+        loop {
+            tokio::select! {
+                biased;
+                () = self.session.interruption() => self.session.cancel_done(),
+                command = &mut command => return command,
+            }
+        }
+    }
+
     async fn recorded(&self, client: &Act, words: &[&str]) -> Result<(), Problem> {
         let (audit, act) = (&self.endpoint.cluster.audit, act(client, words).ok_or_else(unknown)?);
         audit.record(act.clone()).await.map_err(unrecorded)?;
@@ -233,6 +267,9 @@ impl Console<'_> {
                 return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
             } else if left == 0 {
                 return Ok(());
+            } else if self.session.wants_cancel() {
+                self.endpoint.update(|cells| cells.paused = false);
+                return Err(cancelled().detail("The endpoint is not paused."));
             } else if !schedule.wait().await {
                 self.endpoint.update(|cells| cells.paused = false);
                 let what = format!("the endpoint is not paused: clients still hold server connections ({left})");

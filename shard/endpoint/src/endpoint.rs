@@ -71,6 +71,8 @@ pub struct Endpoint {
     /// Changes with each report of a node.
     pub(crate) changed: watch::Sender<()>,
     pub(crate) clients: Clients,
+    /// The sessions of the console. They do not count against `max-clients`.
+    pub(crate) consoles: Clients,
     pub(crate) distributed: Watches,
     /// The transactions of each shard that `main` has not heard of.
     pub(crate) load: [AtomicU64; Shard::COUNT],
@@ -102,6 +104,7 @@ impl Endpoint {
             map_version: AtomicU64::new(0),
             changed: watch::Sender::default(),
             clients: Clients::default(),
+            consoles: Clients::default(),
             distributed: Watches::default(),
             load: [const { AtomicU64::new(0) }; Shard::COUNT],
             users: Mutex::default(),

@@ -131,18 +131,18 @@ impl Login<'_> {
             address: self.address,
             port,
         };
-        let add = || {
+        let add = |who| {
             let full = Problem::new("53300", format!("the endpoint has {max} clients already"));
             endpoint
                 .clients
                 .add(who, max)
                 .ok_or_else(|| full.hint("Raise [endpoint] max-clients."))
         };
-        match self.check(&startup, port).await? {
+        match self.check(&startup, &who).await? {
             Admitted::Console => Ok(None),
-            Admitted::Cluster(user) => Ok(Some((add()?, user, startup))),
+            Admitted::Cluster(user) => Ok(Some((add(who)?, user, startup))),
             Admitted::OtherDatabase(key) => {
-                let client = add()?;
+                let client = add(who)?;
                 let ended = Box::pin(other_database::run(
                     endpoint,
                     &mut self.arrival.socket,
@@ -182,8 +182,8 @@ impl Login<'_> {
         }
     }
 
-    async fn check(&mut self, startup: &Startup, port: Access) -> Result<Admitted, Error> {
-        let (endpoint, name) = (self.endpoint, &startup.role);
+    async fn check(&mut self, startup: &Startup, who: &Who) -> Result<Admitted, Error> {
+        let (endpoint, name, port) = (self.endpoint, &startup.role, who.port);
         let (config, is_console) = (endpoint.config(), CONSOLE.contains(&startup.database.as_str()));
         let records = startup.settings.get("synapse.audit").is_some();
         write_all(&mut self.arrival.socket, &startup.negotiation).await?;
@@ -236,7 +236,7 @@ impl Login<'_> {
         match (is_other, is_console, records) {
             (true, ..) => return Ok(Admitted::OtherDatabase(key)),
             (false, true, _) => {
-                console::run(endpoint, &mut self.arrival.socket, (name, &role), client, database).await?
+                console::run(endpoint, &mut self.arrival.socket, (who, &role), client, database).await?
             }
             (false, false, true) => agent::run(&endpoint.cluster.audit, &mut self.arrival.socket, client).await?,
             (false, false, false) => return Ok(Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key))),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use synapse_shard_control::{NodeRequest, Signal};
 use tokio::time::timeout;
 
+use crate::clients::Client;
 use crate::contact::Contact;
 use crate::pool::close_longest_idle;
 use crate::{Endpoint, lock};
@@ -16,7 +17,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 impl Endpoint {
     /// Behind a load balancer a cancel request reaches any endpoint. It returns when it is done, so that it hits no later query.
     pub(crate) async fn cancel(&self, pid: u32, secret: u32) {
-        if let Some(client) = self.clients.find(pid, secret) {
+        if let Some(client) = self.client(pid, secret) {
             return client.cancel().await;
         }
         let Some((contact, _)) = lock(&self.cells).informant() else {
@@ -35,6 +36,12 @@ impl Endpoint {
         }
     }
 
+    fn client(&self, pid: u32, secret: u32) -> Option<Arc<Client>> {
+        self.clients
+            .find(pid, secret)
+            .or_else(|| self.consoles.find(pid, secret))
+    }
+
     pub(crate) fn hear_signal(&self, from: &Arc<Contact>, signal: Signal) {
         let all_pools = lock(&self.cells).all_pools();
         // A node that is reached at two addresses sends each signal twice.
@@ -45,7 +52,7 @@ impl Endpoint {
         match signal {
             _ if all_pools.peek().is_none() => {}
             Signal::Cancel(pid, secret) => {
-                if let (Some(client), from) = (self.clients.find(pid, secret), Arc::clone(from)) {
+                if let (Some(client), from) = (self.client(pid, secret), Arc::clone(from)) {
                     tokio::spawn(async move {
                         client.cancel().await;
                         from.signal(Signal::Cancelled(pid));
