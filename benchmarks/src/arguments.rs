@@ -40,7 +40,7 @@ pub(crate) enum Command {
     Endpoint(Options),
     /// What a quorum adds to a commit, against a physical synchronous standby
     Quorum(Options),
-    /// Moves, and work in several cells, against one cell without shards
+    /// What a node, a cell and several cells spend on each kind of work, and on a move
     Shards(Options),
     /// Statements that need several cells, against one server and postgres_fdw
     Queries(Options),

@@ -10,7 +10,7 @@ mod overhead;
 mod queries;
 mod quorum;
 mod schema;
-mod shards;
+pub(crate) mod shards;
 mod steady;
 mod tables;
 

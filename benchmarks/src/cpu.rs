@@ -3,6 +3,8 @@
 //! The kernel counts in nanoseconds but shows ticks (10 ms on most machines). So measure seconds, not milliseconds.
 //! For those there is `/proc/PID/schedstat`, which shows the nanoseconds of one thread while it lives.
 
+pub(crate) mod split;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

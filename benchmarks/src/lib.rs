@@ -56,5 +56,6 @@ mod statistics;
 pub use account::{Account, Script, account};
 pub use benchmark::Name;
 pub use benchmark::capture::{Backlog, Decoded, decode};
+pub use benchmark::shards::Case;
 pub use options::{Only, Options};
 pub use run::run;

@@ -42,14 +42,39 @@ pub(crate) enum Better {
     Higher,
 }
 
+/// The project's target for a quantity.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Aim {
+    /// An upper limit for the ratio of ours to native or peer.
+    RatioAtMost(f64),
+    /// A lower limit for that ratio.
+    RatioAtLeast(f64),
+    /// An upper limit for our own value, in the quantity's unit.
+    OursAtMost(f64),
+    /// A lower limit for our own value.
+    OursAtLeast(f64),
+}
+
+impl Aim {
+    /// `None` if the figure that it limits is missing.
+    pub(crate) fn is_met(self, ours: Option<f64>, ratio: Option<f64>) -> Option<bool> {
+        Some(match self {
+            Aim::RatioAtMost(limit) => ratio? <= limit,
+            Aim::RatioAtLeast(limit) => ratio? >= limit,
+            Aim::OursAtMost(limit) => ours? <= limit,
+            Aim::OursAtLeast(limit) => ours? >= limit,
+        })
+    }
+}
+
 /// A quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
     pub(crate) better: Better,
-    /// The project's target for the ratio of ours to native or peer, if it has one.
-    pub(crate) ratio_max: Option<f64>,
+    pub(crate) aim: Option<Aim>,
 }
 
 impl Metric {
@@ -59,7 +84,7 @@ impl Metric {
             name,
             unit,
             better,
-            ratio_max: None,
+            aim: None,
         }
     }
 
@@ -69,16 +94,17 @@ impl Metric {
             name,
             unit,
             better,
-            ratio_max: None,
+            aim: None,
         }
     }
 
     /// Sets a target for the ratio of ours to native.
     pub(crate) const fn at_most(self, ratio: f64) -> Metric {
-        Metric {
-            ratio_max: Some(ratio),
-            ..self
-        }
+        self.with_aim(Aim::RatioAtMost(ratio))
+    }
+
+    pub(crate) const fn with_aim(self, aim: Aim) -> Metric {
+        Metric { aim: Some(aim), ..self }
     }
 }
 
@@ -98,6 +124,8 @@ pub(crate) struct Outcome {
     /// What a reader must know to judge the numbers. Each note is at least one sentence.
     pub(crate) notes: Vec<String>,
     pub(crate) samples: Vec<Sample>,
+    /// The errors of cases after which the benchmark went on. They make the run fail at its end.
+    pub(crate) failures: Vec<String>,
 }
 
 impl Outcome {

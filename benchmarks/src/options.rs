@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
+use crate::benchmark::shards::Case;
 use crate::measure::Side;
 
 /// Options of every benchmark.
@@ -18,13 +19,16 @@ pub struct Options {
     /// Measure one side alone; there are no ratios then
     #[arg(long, value_enum)]
     pub only: Option<Only>,
+    /// Of `shards`, run only these cases, and start only their clusters: read,write [default: all]
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub cases: Vec<Case>,
     /// Where the report goes [default: report/ beside this package's manifest]
     #[arg(long)]
     pub report: Option<PathBuf>,
     /// Where the servers' data go, in a directory of its own; every user must be able to enter it
     #[arg(long, default_value = "/var/tmp")]
     pub scratch: PathBuf,
-    /// The daemon; by default synapsed beside this program
+    /// The daemon, with its synapsectl beside it; by default synapsed beside this program
     #[arg(long)]
     pub synapsed: Option<PathBuf>,
 }

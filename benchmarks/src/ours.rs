@@ -245,6 +245,23 @@ impl Ours {
         }
     }
 
+    /// Waits until every daemon has read its server's WAL, so that no backlog falls into the next measurement.
+    pub(crate) async fn settle(&self) -> anyhow::Result<()> {
+        for (index, node) in self.nodes().iter().enumerate() {
+            let client = sql::connect(node.port, sql::DATABASE).await?;
+            sql::run(&client, &["CHECKPOINT"]).await?;
+            let end = sql::value(&client, "SELECT pg_current_wal_flush_lsn()::text").await?;
+            let end = end.parse().ok().with_context(|| format!("{end} is no log position"))?;
+            self.wait_journalled_on(index, end).await?;
+        }
+        Ok(())
+    }
+
+    /// The port of a node's endpoint that leads to writers.
+    pub(crate) fn writer_port(&self, index: usize) -> anyhow::Result<u16> {
+        Ok(self.record_of(index)?.endpoint_ports()[0])
+    }
+
     /// Processor time so far of the running daemons.
     pub(crate) fn daemons_cpu(&self) -> anyhow::Result<Duration> {
         self.record()

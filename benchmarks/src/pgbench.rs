@@ -1,5 +1,7 @@
 //! Runs pgbench and reads its closing summary.
 
+pub(crate) mod log;
+
 use std::path::Path;
 use std::time::Duration;
 

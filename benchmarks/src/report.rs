@@ -1,6 +1,7 @@
 //! The report: samples grouped by case and metric, with medians and ratios.
 
 mod markdown;
+mod progress;
 
 use std::path::Path;
 
@@ -12,6 +13,8 @@ use crate::machine::Machine;
 use crate::measure::{Metric, Outcome, Sample, Side};
 use crate::options::Options;
 use crate::statistics::median;
+
+pub(crate) use progress::tell;
 
 /// The results of one run.
 #[derive(Debug, Serialize)]
@@ -28,6 +31,7 @@ struct Benchmark {
     name: Name,
     notes: Vec<String>,
     rows: Vec<Row>,
+    failures: Vec<String>,
 }
 
 /// One metric of one case.
@@ -39,7 +43,7 @@ struct Row {
     /// The median of ours divided by the median of native or the peer. `None` if one was not measured or the divisor is
     /// zero.
     ratio: Option<f64>,
-    /// Whether the ratio meets the project's target. `None` without a target or a ratio.
+    /// Whether the project's target is met. `None` without a target, or without the figure that it limits.
     met: Option<bool>,
 }
 
@@ -67,6 +71,7 @@ impl Report {
             name,
             notes: outcome.notes,
             rows,
+            failures: outcome.failures,
         });
     }
 
@@ -116,7 +121,7 @@ fn row(samples: &[Sample], case: &'static str, metric: Metric) -> Row {
         (Some(ours), Some(other)) if other != 0.0 => Some(ours / other),
         (_, _) => None,
     };
-    let met = ratio.zip(metric.ratio_max).map(|(ratio, max)| ratio <= max);
+    let met = metric.aim.and_then(|aim| aim.is_met(of(Side::Ours), ratio));
     Row {
         case,
         metric,

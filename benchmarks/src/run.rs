@@ -28,7 +28,8 @@ pub(crate) struct Session<'a> {
 /// before it are still reported.
 ///
 /// # Errors
-/// The error of the first benchmark that fails. The ones after it are not run. Nothing is left running in any case.
+/// The error of the first benchmark that fails. The ones after it are not run. If only some cases of a benchmark fail,
+/// all others run first. Nothing is left running in any case.
 pub async fn run(names: &[Name], options: &Options) -> anyhow::Result<PathBuf> {
     let directory = options.report_dir();
     std::fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
@@ -40,15 +41,24 @@ pub async fn run(names: &[Name], options: &Options) -> anyhow::Result<PathBuf> {
         raw: Raw::in_report(&directory)?,
         scratch: scratch(&options.scratch)?,
     };
+    let mut failures = Vec::new();
     for name in names {
         say(&format!("{}:", name.as_str()));
         let outcome = session.one(*name).await;
-        session.clear(*name).await?;
+        session.clear(name.as_str()).await?;
         let outcome = outcome.with_context(|| format!("benchmark {}", name.as_str()))?;
+        failures.extend(outcome.failures.iter().cloned());
         report.add(*name, outcome);
         report.write(&directory)?;
     }
-    Ok(directory.join("report.md"))
+    let path = directory.join("report.md");
+    anyhow::ensure!(
+        failures.is_empty(),
+        "these cases failed, and {} has the others:\n{}",
+        path.display(),
+        failures.join("\n")
+    );
+    Ok(path)
 }
 
 /// Prints one line of progress.
@@ -83,13 +93,14 @@ impl Session<'_> {
         }
     }
 
-    /// Saves the daemons' logs, stops the sandboxes and removes everything in the scratch directory. Native servers
-    /// have already ended, because their values were dropped.
-    async fn clear(&self, name: Name) -> anyhow::Result<()> {
+    /// Saves the daemons' logs under this label, stops the sandboxes and removes everything in the scratch directory.
+    /// Native servers have already ended, because their values were dropped.
+    pub(crate) async fn clear(&self, label: &str) -> anyhow::Result<()> {
         for entry in std::fs::read_dir(self.scratch.path()).context("cannot list the scratch directory")? {
             let dir = entry?.path();
             if Record::exists(&dir) {
-                ours::down(Sandbox::open(&dir)?, &self.raw, name.as_str()).await?;
+                let label = format!("{label}-{}", dir.file_name().unwrap_or_default().display());
+                ours::down(Sandbox::open(&dir)?, &self.raw, &label).await?;
             } else {
                 std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
             }

@@ -16,7 +16,6 @@ use synapse_engine_sandbox::Server;
 use tokio::process::Command;
 use tokio_postgres::Client;
 
-use super::shards::{settle, writer_port};
 use crate::measure::Outcome;
 use crate::ours::{Ours, synapsectl};
 use crate::plain::PlainServer;
@@ -88,7 +87,7 @@ impl<'a> Bench<'a> {
     }
 
     fn endpoint_port(&self) -> anyhow::Result<u16> {
-        writer_port(&self.ours, 0)
+        self.ours.writer_port(0)
     }
 
     /// A session through the endpoint, and one of the plain server.
@@ -129,7 +128,7 @@ impl<'a> Bench<'a> {
             run_on(node.port, &["VACUUM (ANALYZE)"]).await?;
         }
         run_on(self.plain.port, &["VACUUM (ANALYZE)", "CHECKPOINT"]).await?;
-        settle(&self.ours).await
+        self.ours.settle().await
     }
 }
 

@@ -1,109 +1,129 @@
-//! Three cells, against one cell without shards.
+//! What a node, a cell and several cells spend on each kind of work.
+//!
+//! A *case* is what `--cases` names. It runs in one or more *setups*. A setup has two *systems*, ours and its peer,
+//! which take turns. Only the systems of one setup run at a time.
 
+mod case;
+mod layout;
+
+mod system;
+mod tables;
+
+mod clients;
+mod comparison;
+mod scripts;
+mod turn;
+
+mod across;
+mod by_key;
+mod deadlocks;
+mod idle;
+mod load;
 mod moves;
-mod transactions;
-mod work;
+mod one_cell;
+mod transfers;
 
-use std::path::PathBuf;
+use std::time::Instant;
 
 use anyhow::Context;
-use tokio::process::Command;
-use tokio_postgres::Client;
 
-use crate::measure::Outcome;
-use crate::ours::Ours;
-use crate::run::Session;
-use crate::sql;
+use crate::measure::{Outcome, Side};
+use crate::run::{Session, say};
+pub use case::Case;
+use case::Setup;
+use system::System;
 
-const COLUMNS: &str = "(id int PRIMARY KEY, balance int NOT NULL, filler char(84) NOT NULL)";
-const HISTORY: &str = "CREATE TABLE history (account int NOT NULL, delta int, id bigserial PRIMARY KEY)";
-const SHARD: &str = "SELECT synapse.shard_table('accounts', 'id'), synapse.shard_table('loaded', 'id'),
-    synapse.shard_table('history', 'account')";
+const PEERS: &str = "The peer is one node without shards, through its endpoint, unless the case names another. Cells have one node each. All share the cores and one disk.";
 
-/// Both clusters. They have the same tables and rows.
+/// The running systems of a setup. They have the same tables.
 struct Bench<'a> {
     session: &'a Session<'a>,
-    sharded: Ours,
-    unsharded: Ours,
-    rows: i32,
+    setup: Setup,
+    ours: System<'a>,
+    peer: System<'a>,
 }
 
 pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
-    let (mut outcome, rows) = (Outcome::default(), session.options.full_or_quick(3_000_000, 60_000));
-    outcome.note(format!("Ours: three cells with {rows} accounts. Peer: one cell without shards, unless the case names another. Each cell has one node, so no commit waits for a quorum. All share the cores and one disk."));
-    let bench = Bench {
-        session,
-        sharded: Ours::up_in_cells(session, &session.place("sharded"), 3, 1, Some("")).await?,
-        unsharded: Ours::up_with(session, &session.place("unsharded"), 1, Some("")).await?,
-        rows,
-    };
-    bench.fill().await?;
-    work::by_key(&bench, 1, &mut outcome).await?;
-    moves::idle(&bench, &mut outcome).await?;
-    work::by_key(&bench, 2, &mut outcome).await?;
-    moves::under_load(&bench, &mut outcome).await?;
-    work::by_key(&bench, 3, &mut outcome).await?;
-    transactions::commits(&bench, &mut outcome).await?;
-    transactions::deadlocks(&bench, &mut outcome).await?;
-    work::split_copy(&bench, &mut outcome).await?;
-    bench.sharded.down(&session.raw, "sharded").await?;
-    bench.unsharded.down(&session.raw, "unsharded").await?;
+    let mut outcome = Outcome::default();
+    outcome.note(PEERS);
+    for (setup, cases) in case::plan(&session.options.cases) {
+        let began = Instant::now();
+        say(&format!("  starting {}", setup.name()));
+        match Bench::up(session, setup).await {
+            Ok(bench) => {
+                say(&format!("  {} is ready after {:.0?}", setup.name(), began.elapsed()));
+                for case in cases {
+                    if let Err(error) = bench.run(case, &mut outcome).await {
+                        fail(&mut outcome, format!("{case} in {}: {error:#}", setup.name()));
+                    }
+                }
+            }
+            Err(error) => fail(&mut outcome, format!("all in {}: {error:#}", setup.name())),
+        }
+        session.clear("shards").await?;
+    }
     Ok(outcome)
 }
 
-impl Bench<'_> {
-    async fn fill(&self) -> anyhow::Result<()> {
-        let table = |name| format!("CREATE TABLE {name} {COLUMNS}");
-        let tables = [table("accounts"), table("loaded"), HISTORY.to_owned()];
-        let client = endpoint(&self.sharded).await?;
-        sql::run(&client, &tables).await?;
-        sql::run(&client, &[SHARD]).await?;
-        sql::run(&server(&self.unsharded, 0).await?, &tables).await?;
-        for ours in [&self.sharded, &self.unsharded] {
-            let client = server(ours, 0).await?;
-            let rows = format!("INSERT INTO accounts SELECT generate_series(1, {}), 0, ''", self.rows);
-            sql::run(&client, &[rows]).await?;
-            settle(ours).await?;
+fn fail(outcome: &mut Outcome, failure: String) {
+    say(&format!("  FAILED: {failure}"));
+    outcome.failures.push(failure);
+}
+
+impl<'a> Bench<'a> {
+    async fn up(session: &'a Session<'a>, setup: Setup) -> anyhow::Result<Bench<'a>> {
+        let [ours, peer] = setup.layouts(session.options);
+        let label = |side: Side| format!("{}-{}", setup.name(), side.name());
+        let ours = System::start(session, label(Side::Ours), ours).await?;
+        let peer = System::start(session, label(Side::Peer), peer).await?;
+        for system in [&ours, &peer] {
+            let filled = tables::fill(system, setup.tables()).await;
+            filled.with_context(|| format!("cannot fill {}", system.label))?;
         }
-        Ok(())
+        Ok(Bench {
+            session,
+            setup,
+            ours,
+            peer,
+        })
     }
 
-    /// A file that is removed with the sandbox.
-    fn file(&self, name: &str) -> PathBuf {
-        self.session.place("sharded").join(name)
+    async fn run(&self, case: Case, outcome: &mut Outcome) -> anyhow::Result<()> {
+        match case {
+            Case::Node | Case::Replicated => one_cell::write(self, outcome).await,
+            Case::Rates => one_cell::rates(self, outcome).await,
+            Case::Read => by_key::read(self, outcome).await,
+            Case::Write => by_key::write(self, outcome).await,
+            Case::Busiest => by_key::busiest(self, outcome).await,
+            Case::Cells => by_key::with_eight_cells(self, outcome).await,
+            Case::Tables => by_key::with_many_tables(self, outcome).await,
+            Case::Lookup => across::lookup(self, outcome).await,
+            Case::Count => across::count(self, outcome).await,
+            Case::First => across::first_ten(self, outcome).await,
+            Case::Transfer => transfers::alone(self, outcome).await,
+            Case::Beside => transfers::beside_reads(self, outcome).await,
+            Case::Deadlock => deadlocks::measure(self, outcome).await,
+            Case::Drawn => load::drawn_keys(self, outcome).await,
+            Case::Copy => load::copy(self, outcome).await,
+            Case::Bytes => load::bytes(self, outcome).await,
+            Case::Move => moves::measure(self, outcome).await,
+            Case::Idle => idle::measure(self, outcome).await,
+        }
     }
 
-    /// A psql that runs one command on this port.
-    fn psql(&self, port: u16, text: &str) -> Command {
-        let mut psql = Command::new(self.session.server.bin.join("psql"));
-        psql.args(["-X", "-h", "127.0.0.1", "-U", "postgres", "-p", &port.to_string()]);
-        psql.args(["-c", text, sql::DATABASE]);
-        psql
+    /// Both systems, in the order of their turns.
+    fn sides(&self) -> [(Side, &System<'a>); 2] {
+        [(Side::Ours, &self.ours), (Side::Peer, &self.peer)]
     }
-}
 
-/// A session on a node's own port.
-async fn server(ours: &Ours, index: usize) -> anyhow::Result<Client> {
-    sql::connect(ours.record_of(index)?.postgres_port, sql::DATABASE).await
-}
-
-pub(super) fn writer_port(ours: &Ours, index: usize) -> anyhow::Result<u16> {
-    Ok(ours.record_of(index)?.endpoint_ports()[0])
-}
-
-/// A session through the first node's endpoint.
-async fn endpoint(ours: &Ours) -> anyhow::Result<Client> {
-    sql::connect(writer_port(ours, 0)?, sql::DATABASE).await
-}
-
-/// Waits until every daemon has read its server's WAL, so that no backlog falls into the next measurement.
-pub(super) async fn settle(ours: &Ours) -> anyhow::Result<()> {
-    for index in 0..ours.nodes().len() {
-        let client = server(ours, index).await?;
-        sql::run(&client, &["CHECKPOINT"]).await?;
-        let end = sql::value(&client, "SELECT pg_current_wal_flush_lsn()::text").await?;
-        let end = end.parse().ok().with_context(|| format!("{end} is no log position"))?;
-        ours.wait_journalled_on(index, end).await?;
+    /// How many turns each side has in a comparison.
+    fn turns(&self) -> u32 {
+        3 * self.session.options.rounds()
     }
-    Ok(())
+
+    /// Waits until no server of either side decodes its WAL twice.
+    async fn until_quiet(&self) -> anyhow::Result<()> {
+        self.ours.until_quiet().await?;
+        self.peer.until_quiet().await
+    }
 }

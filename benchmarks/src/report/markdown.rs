@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{Benchmark, Report, Row};
-use crate::measure::{Better, Side};
+use crate::measure::{Aim, Better, Side};
 
 /// Renders the whole file.
 pub(super) fn render(report: &Report) -> String {
@@ -88,23 +88,32 @@ fn section(benchmark: &Benchmark) -> String {
     for note in &benchmark.notes {
         writeln!(text, "- {note}").expect("writing to a string cannot fail");
     }
+    for failure in &benchmark.failures {
+        let first = failure.lines().next().unwrap_or_default();
+        writeln!(text, "- **Failed:** {first}").expect("writing to a string cannot fail");
+    }
     text
 }
 
-fn aim(row: &Row) -> String {
-    let Some(max) = row.metric.ratio_max else {
-        return String::new();
+/// The row's target with its verdict. Empty without a target.
+pub(super) fn aim(row: &Row) -> String {
+    let limit = match row.metric.aim {
+        Some(Aim::RatioAtMost(limit)) => format!("≤ {limit:.2}"),
+        Some(Aim::RatioAtLeast(limit)) => format!("≥ {limit:.2}"),
+        Some(Aim::OursAtMost(limit)) => format!("ours ≤ {}", number(limit)),
+        Some(Aim::OursAtLeast(limit)) => format!("ours ≥ {}", number(limit)),
+        None => return String::new(),
     };
     let verdict = match row.met {
         Some(true) => ": met",
         Some(false) => ": **missed**",
         None => "",
     };
-    format!("≤ {max:.2}{verdict}")
+    limit + verdict
 }
 
 /// Formats a number with three significant digits.
-fn number(value: f64) -> String {
+pub(super) fn number(value: f64) -> String {
     match value.abs() {
         magnitude if magnitude >= 100.0 => format!("{value:.0}"),
         magnitude if magnitude >= 10.0 => format!("{value:.1}"),

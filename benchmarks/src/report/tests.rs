@@ -1,4 +1,5 @@
 use super::*;
+use crate::measure::Aim;
 
 const TIME: Metric = Metric::lower("wall", "s").at_most(0.5);
 const RATE: Metric = Metric::higher("rate", "1/s");
@@ -17,6 +18,7 @@ fn report(samples: Vec<Sample>) -> Report {
         rounds: Some(2),
         quick: false,
         only: None,
+        cases: Vec::new(),
         report: None,
         scratch: "/tmp".into(),
         synapsed: None,
@@ -27,6 +29,7 @@ fn report(samples: Vec<Sample>) -> Report {
         Outcome {
             notes: vec!["A note.".to_owned()],
             samples,
+            failures: vec!["b: it broke\nin detail".to_owned()],
         },
     );
     report
@@ -84,9 +87,42 @@ fn the_table_shows_the_sides_that_were_measured_and_whether_an_aim_is_met() {
         "| a | wall, s | lower | 120 | 400 | **0.30** | ≤ 0.50: met |",
         "| a | rate, 1/s | higher |  | 12.3 |  |  |",
         "- A note.",
+        "- **Failed:** b: it broke",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
+}
+
+#[test]
+fn an_aim_limits_the_ratio_or_our_own_value_from_either_side() {
+    for (aim, said) in [
+        (Aim::RatioAtMost(0.5), "≤ 0.50: **missed**"),
+        (Aim::RatioAtLeast(0.5), "≥ 0.50: met"),
+        (Aim::OursAtMost(50.0), "ours ≤ 50.0: met"),
+        (Aim::OursAtLeast(50.0), "ours ≥ 50.0: **missed**"),
+    ] {
+        let metric = RATE.with_aim(aim);
+        let samples = [
+            sample("a", metric, Side::Ours, 30.0),
+            sample("a", metric, Side::Peer, 40.0),
+        ];
+        assert_eq!(markdown::aim(&rows(&samples)[0]), said);
+    }
+}
+
+#[test]
+fn only_an_aim_for_our_own_value_is_judged_without_another_side() {
+    let met = |aim| rows(&[sample("a", RATE.with_aim(aim), Side::Ours, 30.0)])[0].met;
+    assert_eq!(met(Aim::OursAtMost(50.0)), Some(true));
+    assert_eq!(met(Aim::RatioAtMost(50.0)), None);
+}
+
+#[test]
+fn a_line_of_progress_has_the_sides_their_ratio_and_the_verdict() {
+    let samples = [sample("a", TIME, Side::Peer, 4.0), sample("a", TIME, Side::Ours, 3.0)];
+    let line = progress::line(&rows(&samples)[0]);
+    let words = Vec::from_iter(line.split_whitespace()).join(" ");
+    assert_eq!(words, "wall, s ours 3.00 peer 4.00 ratio 0.75 ≤ 0.50: missed");
 }
 
 #[test]

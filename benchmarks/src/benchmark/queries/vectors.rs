@@ -14,7 +14,6 @@ const CASE: &str = "the nearest 10 vectors";
 const RECALL: Metric = Metric::higher("recall", "%");
 /// A target is an upper bound, so that of the recall stands here.
 const MISSED: Metric = Metric::lower("true neighbours that were not found", "%").at_most(1.0);
-const DIMENSIONS: usize = 32;
 const SHARD: &str = "SELECT synapse.shard_table('items', 'id')";
 const INDEX: &str = "CREATE INDEX ON items USING hnsw (embedding vector_l2_ops)";
 const NEAREST: &str = "SELECT id FROM items ORDER BY embedding <-> $1 LIMIT 10";
@@ -22,12 +21,15 @@ const NEAREST: &str = "SELECT id FROM items ORDER BY embedding <-> $1 LIMIT 10";
 const PASSES: u32 = 3;
 
 pub(super) async fn measure(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow::Result<()> {
-    let (rows, searches): (u32, u32) = bench.session.options.full_or_quick((100_000, 200), (6_000, 30));
-    outcome.note(format!("There are {rows} vectors of {DIMENSIONS} uniformly random dimensions, and {searches} prepared searches. The indexes and the searches have pgvector's default settings. The true neighbours are the plain server's answer before it has an index."));
+    let options = bench.session.options;
+    let (rows, dimensions, searches): (u32, usize, u32) = options.full_or_quick((300_000, 128, 200), (6_000, 32, 30));
+    outcome.note(format!("There are {rows} vectors of {dimensions} uniformly random dimensions, and {searches} prepared searches. The indexes and the searches have pgvector's default settings. The true neighbours are the plain server's answer before it has an index."));
     say("    loading and indexing vectors");
     let mut random = StdRng::seed_from_u64(1);
-    fill(bench, rows, &mut random).await?;
-    let targets: Vec<Vector> = (0..searches).map(|_| Vector::from(point(&mut random))).collect();
+    fill(bench, rows, dimensions, &mut random).await?;
+    let targets: Vec<Vector> = (0..searches)
+        .map(|_| Vector::from(point(dimensions, &mut random)))
+        .collect();
     let [ours, plain] = bench.clients().await?;
     let exact = search(&plain, &plain.prepare(NEAREST).await?, &targets).await?;
     bench.run_on_both(&[INDEX]).await?;
@@ -37,7 +39,7 @@ pub(super) async fn measure(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow:
         (Side::Ours, ours, Processes::of_cells(&bench.ours)?),
         (Side::Peer, plain, Processes::of_plain(&bench.plain, &[])),
     ];
-    for _ in 0..bench.session.options.rounds() {
+    for _ in 0..options.rounds() {
         for (side, client, processes) in &sides {
             let statement = client.prepare(NEAREST).await?;
             let recall = recall_percent(&search(client, &statement, &targets).await?, &exact);
@@ -54,18 +56,18 @@ pub(super) async fn measure(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow:
     Ok(())
 }
 
-async fn fill(bench: &Bench<'_>, rows: u32, random: &mut StdRng) -> anyhow::Result<()> {
-    let row = |id: u32| format!("{id}|{:?}", point(random));
+async fn fill(bench: &Bench<'_>, rows: u32, dimensions: usize, random: &mut StdRng) -> anyhow::Result<()> {
+    let row = |id: u32| format!("{id}|{:?}", point(dimensions, random));
     write_rows(bench.session, "items", (1..=rows).map(row))?;
-    let table = format!("CREATE TABLE items (id int PRIMARY KEY, embedding vector({DIMENSIONS}) NOT NULL)");
+    let table = format!("CREATE TABLE items (id int PRIMARY KEY, embedding vector({dimensions}) NOT NULL)");
     bench.run_on_both(&["CREATE EXTENSION vector", table.as_str()]).await?;
     run_on(bench.endpoint_port()?, &[SHARD]).await?;
     bench.spread().await?;
     bench.load("items").await
 }
 
-fn point(random: &mut StdRng) -> Vec<f32> {
-    (0..DIMENSIONS).map(|_| random.random::<f32>()).collect()
+fn point(dimensions: usize, random: &mut StdRng) -> Vec<f32> {
+    (0..dimensions).map(|_| random.random::<f32>()).collect()
 }
 
 /// The ids that are found for each target.
