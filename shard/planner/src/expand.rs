@@ -9,26 +9,18 @@ use crate::facts::{Facts, Storage};
 use crate::model::{ItemId, STATEMENT, Source, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
-use crate::sql::{Bit, Edits, Sql};
+use crate::sql::Edits;
 use crate::text::{Lexed, TextRange, inner, parse};
 use crate::views::{NESTING_MAX, is_beyond_main};
 
 /// Views that name each other twice double the text at each level.
 const BYTES_MAX: usize = 2 << 20;
 
-fn plain(sql: Sql) -> String {
-    let texts = sql.0.into_iter().filter_map(|bit| match bit {
-        Bit::Text(text) => Some(text),
-        Bit::Rows(..) | Bit::Type(..) | Bit::Strays(_) => None,
-    });
-    texts.collect()
-}
-
 /// Runs `edit` on a text of one statement. `None` if it has changed nothing.
 fn edited(sql: &str, edit: impl FnOnce(Node<'_>, &Lexed<'_>, &mut Edits) -> Result<()>) -> Result<Option<String>> {
     let (tree, text, mut edits) = (parse(sql)?, Lexed::new(sql)?, Edits::default());
     edit(tree.stmts().next().ok_or(Obstacle::Unparsed)?, &text, &mut edits)?;
-    Ok((!edits.0.is_empty()).then(|| plain(edits.apply(sql, text.whole()))))
+    Ok((!edits.0.is_empty()).then(|| edits.apply(sql, text.whole()).outline()))
 }
 
 /// The statement with a query in the place of `EXECUTE`, `TABLE` or the table of a `COPY`.
@@ -109,7 +101,7 @@ fn prepared(execute: &ExecuteStmt, text: &Lexed<'_>, facts: &Facts) -> Result<St
             edits.wrap(text.expression(target.val())?, "", " AS \"?column?\"");
         }
     }
-    Ok(plain(edits.apply(source, text.tail(query)?)))
+    Ok(edits.apply(source, text.tail(query)?).outline())
 }
 
 /// `COPY` reads neither the children of a table nor its generated columns.

@@ -145,9 +145,9 @@ impl<'m, 'a> Planner<'m, 'a> {
 }
 
 /// A query for these columns of a fragment's rows.
-pub(crate) fn select_from(outputs: Sql, fragment: usize) -> Sql {
+pub(crate) fn select_from(outputs: impl Into<Sql>, fragment: usize) -> Sql {
     let rows = Bit::Rows(fragment, None);
-    sql!["SELECT ", outputs, " FROM ", rows, " AS synapse_rows"]
+    sql!["SELECT ", outputs.into(), " FROM ", rows, " AS synapse_rows"]
 }
 
 /// A further conjunct, which narrows a fragment to the values of another one's column.

@@ -67,7 +67,7 @@ impl Sql {
         }
     }
 
-    /// A text that parses as the printed one will.
+    /// A text that parses as the printed one will. Without holes it is that text.
     pub(crate) fn outline(&self) -> String {
         let texts = self.0.iter().map(|bit| match bit {
             Bit::Text(text) => text.as_str(),

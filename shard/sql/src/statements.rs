@@ -56,9 +56,8 @@ impl<'a> Router<'a> {
     }
 
     pub(crate) fn utility(&mut self) {
-        self.needs_main("this statement");
+        self.broadcasts(Broadcast::Code, "this statement");
         self.needs_all(Some(Obstacle::Utility));
-        self.route.broadcast = self.route.broadcast.max(Broadcast::Code);
     }
 
     pub(crate) fn broadcasts(&mut self, what: Broadcast, name: &str) {

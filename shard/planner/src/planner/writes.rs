@@ -28,9 +28,7 @@ impl<'m, 'a> Target<'m, 'a> {
         let (model, is_copy) = (planner.model, matches!(planner.statement, Node::CopyStmt(_)));
         require(!is_copy, "COPY needs several cells, and its query writes")?;
         let (&item, others) = model[STATEMENT].items.split_first().ok_or_else(Refusal::spelling)?;
-        let Source::Table(table) = model[item].source else {
-            return Err(Refusal::spelling());
-        };
+        let table = model[item].table().ok_or_else(Refusal::spelling)?;
         Ok(Target { item, table, others })
     }
 

@@ -44,12 +44,8 @@ fn new_names(alias: Option<&Alias>) -> impl Iterator<Item = &str> {
 impl<'a> Resolver<'a> {
     pub(super) fn target(&mut self, id: QueryId, target: &'a RangeVar, entries: &mut Vec<Entry<'a>>) -> Result<Joined> {
         let item = self.table(id, target)?;
-        let (Source::Table(table), footprint) = (
-            item.source,
-            self.tables.writes.get(target.relname().unwrap_or_default()),
-        ) else {
-            return Err(Refusal::spelling());
-        };
+        let table = item.table().ok_or_else(Refusal::spelling)?;
+        let footprint = self.tables.writes.get(target.relname().unwrap_or_default());
         // A trigger that keeps to its row's shard key finds its rows in any cell.
         let is_sharded = matches!(table.storage, Storage::Sharded { .. });
         if footprint.is_some_and(|footprint| {

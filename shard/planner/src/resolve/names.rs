@@ -100,14 +100,8 @@ pub(super) fn has_column(scope: &Scope<'_, '_>, node: Node<'_>) -> Option<bool> 
 
 /// An alias comes before `old`, `new` and `excluded`, so the first entry with the name wins.
 fn entry_named<'s, 'a>(scope: &Scope<'s, 'a>, schema: Option<&str>, name: &str) -> Option<&'s Entry<'a>> {
-    let candidates =
-        scope.lookup(
-            |entry| match entry.name == Some(name) && (schema.is_none() || entry.schema == schema) {
-                true => Lookup::Found(entry),
-                false => Lookup::Missing,
-            },
-        );
-    candidates.found.first().copied()
+    let mut entries = scope.levels().flat_map(|level| level.relations);
+    entries.find(|entry| entry.name == Some(name) && (schema.is_none() || entry.schema == schema))
 }
 
 /// A name without a dot is a column, or else the whole row of a relation.

@@ -14,9 +14,9 @@ use crate::model::{Column, ItemId, STATEMENT};
 use crate::place::{Needs, Site};
 use crate::plan::{Fragment, Strategy};
 use crate::planner::writes::{Target, add_condition, condition, without_strays};
-use crate::planner::{Planner, has_node};
+use crate::planner::{Planner, has_node, select_from};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{Bit, Sql, sql};
+use crate::sql::{Sql, sql};
 use crate::text::TextRange;
 
 const ISOLATE: &str = "Run it under REPEATABLE READ.";
@@ -59,12 +59,8 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let mut needs = Needs::default();
     needs.tables.insert(table.name.clone());
     let fragment = planner.add_fragment(Fragment::new(finder, site, found.len(), Strategy::Gathered), &needs)?;
-    let test = sql![
-        format!("({}) IN (SELECT * FROM ", tested.join(", ")),
-        Bit::Rows(fragment, None),
-        " AS synapse_rows)",
-        strays
-    ];
+    let rows = select_from("*", fragment);
+    let test = sql!["(", tested.join(", "), ") IN (", rows, ")", strays];
     add_condition(planner, condition, test).map(|()| true)
 }
 

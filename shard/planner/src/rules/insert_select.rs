@@ -15,7 +15,7 @@ use crate::planner::strays::is_served;
 use crate::planner::writes::{Target, in_each_cell};
 use crate::planner::{Planner, select_from};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{Bit, column, sql};
+use crate::sql::{column, sql};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
@@ -59,16 +59,11 @@ fn plan_rows(
     let at = position.unwrap_or(query.outputs.len());
     if position.is_none() {
         let draw = format!(
-            "SELECT *, CAST(synapse.next_key({}) AS {}) FROM ",
+            "*, CAST(synapse.next_key({}) AS {})",
             literal(&table.sql()),
             key_type.sql()
         );
-        let drawn = Fragment::new(
-            sql![draw, Bit::Rows(fragment, None), " AS synapse_rows"],
-            Site::Session,
-            at + 1,
-            Strategy::Pushed,
-        );
+        let drawn = Fragment::new(select_from(draw, fragment), Site::Session, at + 1, Strategy::Pushed);
         fragment = planner.add_fragment(drawn, &Needs::default())?;
         outputs.push(format!(", synapse_rows.{}", column(at)));
         name_key(planner, insert, key)?;

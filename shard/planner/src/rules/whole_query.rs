@@ -10,7 +10,7 @@ use super::Pushed;
 use crate::model::{QueryId, Role, Trait, integer};
 use crate::place::{Freedom, Site};
 use crate::plan::{Fragment, Strategy};
-use crate::planner::{Planner, has, has_collation};
+use crate::planner::{Planner, has, has_collation, select_from};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, column, sql};
 
@@ -50,11 +50,7 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
     )?;
     let rows = match select.distinct_clause().first() {
         Some(Node::None) if unsorted.site == Site::Split => {
-            sql![
-                "(SELECT DISTINCT * FROM ",
-                Bit::Rows(fragment, None),
-                " AS synapse_rows)"
-            ]
+            sql!["(", select_from("DISTINCT *", fragment), ")"]
         }
         _ => Bit::Rows(fragment, None).into(),
     };

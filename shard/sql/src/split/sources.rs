@@ -8,7 +8,7 @@ use super::{RowSource, Split};
 use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::statements::Router;
 use crate::tables::Resolved;
-use crate::tree::{children, function_name, has_limit, is_star, relation_sql};
+use crate::tree::{function_name, has_limit, is_star, nodes, relation_sql};
 use crate::{Obstacle, Origin, Sharded, quoted};
 
 impl Router<'_> {
@@ -80,24 +80,16 @@ impl Router<'_> {
 
     /// Whether no value comes from a query, or from a function that needs a certain shard.
     fn reads_nothing(&self, statement: Node<'_>) -> bool {
-        let mut open = vec![match statement {
+        let root = match statement {
             Node::CopyStmt(copy) => copy.where_clause(),
             _ => statement,
-        }];
-        while let Some(node) = open.pop() {
-            match node {
-                Node::SubLink(_) => return false,
-                Node::FuncCall(call) => {
-                    let name = function_name(call);
-                    if self.tables.arguments.contains_key(name) || self.tables.may_read(name) {
-                        return false;
-                    }
-                }
-                _ => {}
-            }
-            open.extend(children(node));
-        }
-        true
+        };
+        let may_read = |name| self.tables.arguments.contains_key(name) || self.tables.may_read(name);
+        nodes(root, |_| true).all(|node| match node {
+            Node::SubLink(_) => false,
+            Node::FuncCall(call) => !may_read(function_name(call)),
+            _ => true,
+        })
     }
 }
 
