@@ -139,14 +139,13 @@ impl<'a> Router<'a> {
                 self.needs_main("PREPARE");
             }
             Node::LoadStmt(_) => self.needs_main("LOAD"),
-            Node::LockStmt(lock) if lock.mode == ACCESS_SHARE => {
-                for relation in lock.relations() {
-                    self.share(relation);
-                }
-            }
             Node::LockStmt(lock) => {
-                for relation in lock.relations() {
-                    self.lock(relation);
+                for node in lock.relations() {
+                    match node {
+                        Node::RangeVar(relation) if lock.mode == ACCESS_SHARE => self.share(relation),
+                        Node::RangeVar(relation) => self.lock(relation),
+                        _ => {}
+                    }
                 }
             }
             Node::CreateStmt(create) => self.create_table(create),
@@ -201,21 +200,17 @@ impl<'a> Router<'a> {
     }
 
     /// Such a lock only keeps schema changes out, and these begin in `main`.
-    fn share(&mut self, node: Node<'_>) {
+    fn share(&mut self, relation: &RangeVar) {
         self.needs_main("LOCK");
-        if let Node::RangeVar(relation) = node {
-            let meaning = self.tables.meaning(relation);
-            self.route.announces_reads |= !matches!(meaning, Resolved::NoRows | Resolved::Main | Resolved::Reference);
-        }
+        let meaning = self.tables.meaning(relation);
+        self.route.announces_reads |= !matches!(meaning, Resolved::NoRows | Resolved::Main | Resolved::Reference);
     }
 
-    fn lock(&mut self, node: Node<'_>) {
-        if let Node::RangeVar(relation) = node {
-            self.uses(relation, |_, _| Some(Obstacle::Utility));
-            self.needs_all(self.has_tenant.then_some(Obstacle::Utility));
-            self.needs_main(relation.relname().unwrap_or_default());
-            self.locks_in_all_cells(relation);
-        }
+    fn lock(&mut self, relation: &RangeVar) {
+        self.uses(relation, |_, _| Some(Obstacle::Utility));
+        self.needs_all(self.has_tenant.then_some(Obstacle::Utility));
+        self.needs_main(relation.relname().unwrap_or_default());
+        self.locks_in_all_cells(relation);
     }
 
     pub(crate) fn locks_in_all_cells(&mut self, relation: &RangeVar) {

@@ -285,18 +285,12 @@ impl Tables {
         let is_of_server =
             name.starts_with("pg_") && !is_of_main || matches!(schema, Some("information_schema" | "synapse"));
         let form = |table: &Sharded| (table.key.clone(), table.key_type, table.position);
+        let may_be = |distribution| all.iter().any(|relation| relation.distribution == distribution);
         match sharded[..] {
-            [] if all.iter().any(|relation| relation.distribution == Distribution::Tenant) => Resolved::Tenant,
+            [] if may_be(Distribution::Tenant) => Resolved::Tenant,
             [] if all.is_empty() && is_of_server => Resolved::NoRows,
-            [] if all.is_empty() || all.iter().any(|relation| relation.distribution == Distribution::Main) => {
-                Resolved::Main
-            }
-            [] if all
-                .iter()
-                .any(|relation| relation.distribution == Distribution::Reference) =>
-            {
-                Resolved::Reference
-            }
+            [] if all.is_empty() || may_be(Distribution::Main) => Resolved::Main,
+            [] if may_be(Distribution::Reference) => Resolved::Reference,
             [] => Resolved::NoRows,
             [one] if all.len() == 1 => Resolved::Sharded(one, Some(&all[0].schema)),
             [one, ..] if sharded.len() == all.len() && sharded.iter().all(|table| form(table) == form(one)) => {

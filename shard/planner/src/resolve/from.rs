@@ -180,11 +180,8 @@ impl<'a> Resolver<'a> {
 
     /// A subquery, or a `WITH` query. A recursive one may not be resolved yet, and then is open.
     fn result(&self, id: QueryId, source: Source<'a>, query: QueryId, name: Option<&'a str>) -> Item<'a> {
-        let (model, query) = (&self.model, &self.model[query]);
-        let of_type = |meaning: &Option<Meaning>| {
-            let Column { item, at } = meaning.as_ref()?.exact?;
-            model[item].columns[at].1
-        };
+        let query = &self.model[query];
+        let of_type = |meaning: &Option<Meaning>| self.type_of(meaning.as_ref()?);
         let known = query.outputs.iter().filter(|_| !query.is(Trait::Open));
         let mut item = Item {
             name,
@@ -199,6 +196,12 @@ impl<'a> Resolver<'a> {
             rename(&mut item, cte.aliascolnames().iter().filter_map(Node::as_str));
         }
         item
+    }
+
+    /// The type of the column whose value a name surely has.
+    fn type_of(&self, meaning: &Meaning) -> Option<&'a str> {
+        let Column { item, at } = meaning.exact?;
+        self.model[item].columns[at].1
     }
 
     fn add_item(&mut self, mut item: Item<'a>, alias: Option<&'a Alias>, entries: &mut Vec<Entry<'a>>) -> Joined {
@@ -312,14 +315,9 @@ impl<'a> Resolver<'a> {
         let side = |entry: &Entry<'_>, name| entry.column(name).unwrap_or_else(|| uses(entry.unknown()));
         let pairs = Vec::from_iter(names.iter().map(|name| sides.map(|entry| side(entry, name))));
         let merge = |(name, [left, right]): (&&str, &[Meaning; 2])| {
-            let [one, other] = [left, right].map(|meaning| {
-                meaning
-                    .exact
-                    .and_then(|column| self.model[column.item].columns[column.at].1)
-            });
-            let are_alike = one
-                .zip(other)
-                .is_some_and(|(one, other)| one == other || INTEGERS.contains(&one) && INTEGERS.contains(&other));
+            let types = self.type_of(left).zip(self.type_of(right));
+            let are_alike =
+                types.is_some_and(|(one, other)| one == other || INTEGERS.contains(&one) && INTEGERS.contains(&other));
             let exact = match JoinSide::both(join).map(|side| side.is_nullable) {
                 [false, _] => left.exact,
                 [true, false] => right.exact,

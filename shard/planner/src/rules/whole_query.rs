@@ -34,8 +34,7 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         "only the server knows the columns of a query",
     )?;
     // From a fragment's column the collation would no longer win against the other side's.
-    let is_collated = query.outputs.iter().any(|output| has_collation(output.node));
-    let has_own_collation = matches!(query.role, Role::Arm) && (is_collated || has_collated_arm(planner, id));
+    let has_own_collation = matches!(query.role, Role::Arm) && is_collated(planner, id);
     require(!has_own_collation, "a side of a set operation has COLLATE")?;
     planner.provide(&unsorted.needs)?;
     let (span, select) = (planner.span(id)?, query.select().ok_or_else(Refusal::spelling)?);
@@ -67,17 +66,11 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
     Ok(())
 }
 
-fn has_collated_arm(planner: &Planner<'_, '_>, id: QueryId) -> bool {
-    let is_collated = |arm: &QueryId| {
-        planner.model[*arm]
-            .outputs
-            .iter()
-            .any(|output| has_collation(output.node))
-    };
-    planner.model[id]
-        .arms
-        .iter()
-        .any(|arm| is_collated(arm) || has_collated_arm(planner, *arm))
+/// Whether a column of a query, or of one of its sides, has `COLLATE`.
+fn is_collated(planner: &Planner<'_, '_>, id: QueryId) -> bool {
+    let query = &planner.model[id];
+    query.outputs.iter().any(|output| has_collation(output.node))
+        || query.arms.iter().any(|arm| is_collated(planner, *arm))
 }
 
 /// The fragment of a query that is split but for its last clauses, the number of its columns, and what the final query has
