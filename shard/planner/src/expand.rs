@@ -38,7 +38,7 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
                 select.target_list().first().map(|target| target.location),
                 select.from_clause().first(),
             ) {
-                let word = text.before(text.item(table)?.start, 1).ok_or_else(Refusal::spelling)?;
+                let word = text.before(text.item(table)?.start).ok_or_else(Refusal::spelling)?;
                 edits.replace(word, "SELECT * FROM");
             }
         }

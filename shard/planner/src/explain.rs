@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::plan::{Ending, Plan, Strategy};
-use crate::print::Strays;
 use crate::sql::{Bit, Sql};
 
 /// A query is cut off behind so many characters, unless the format is JSON.
@@ -90,7 +89,7 @@ impl Plan {
             Bit::Rows(fragment, _) => Bit::Text(format!("[part {}]", fragment + 1)),
             Bit::Text(_) | Bit::Type(..) | Bit::Strays(_) => bit.clone(),
         };
-        let text = self.plain(&Sql(sql.0.iter().map(bit).collect()), Strays::None);
+        let text = self.plain(&Sql(sql.0.iter().map(bit).collect()));
         Vec::from_iter(text.split_whitespace()).join(" ")
     }
 }

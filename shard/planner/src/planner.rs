@@ -52,8 +52,6 @@ pub(crate) struct Settings {
 #[derive(Clone, Default)]
 pub(crate) struct Done {
     pub(crate) fed: HashMap<QueryId, usize>,
-    /// The `WITH` queries that the final query of a write reads in each cell.
-    pub(crate) kept: BTreeSet<QueryId>,
     pub(crate) anchors: BTreeSet<ItemId>,
     /// The `WITH` queries that the final query still names.
     pub(crate) ctes: BTreeSet<QueryId>,

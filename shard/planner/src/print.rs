@@ -163,7 +163,7 @@ impl Plan {
     /// Finds the shard keys of the fragments and of the final query.
     pub fn finish(&mut self, tables: &Tables) {
         let route = |plan: &Plan, sql: &Sql| {
-            let sql = &plan.plain(sql, Strays::None);
+            let sql = &plan.plain(sql);
             let tree = pg_raw_parse::parse(sql).ok();
             Arc::new(tree.map_or_else(Route::unparsed, |tree| {
                 Route::of(&tree, Text { sql, literals: &[] }, Some(tables))
@@ -243,8 +243,8 @@ impl Plan {
         printed
     }
 
-    pub(crate) fn plain(&self, sql: &Sql, strays: Strays) -> String {
-        self.print(sql, Channel::Settings, strays).sql
+    pub(crate) fn plain(&self, sql: &Sql) -> String {
+        self.print(sql, Channel::Settings, Strays::None).sql
     }
 
     fn print(&self, sql: &Sql, channel: Channel, strays: Strays) -> Printed {

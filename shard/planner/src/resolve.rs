@@ -11,7 +11,7 @@ mod outputs;
 use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{InsertStmt, MergeStmt, RangeVar, ReturningClause, SelectStmt, WithClause};
+use pg_raw_parse::nodes::{InsertStmt, MergeStmt, ReturningClause, SelectStmt, WithClause};
 use pg_raw_parse::raw::CoercionForm;
 use synapse_shard_sql::tree::{distinct_on, has_limit, own_nodes, with_clause};
 use synapse_shard_sql::{Footprint, IMPLICIT, Obstacle, Shards, Tables};
@@ -95,28 +95,16 @@ impl<'a> Resolver<'a> {
             Node::InsertStmt(insert) => self.insert(id, insert, outer)?,
             Node::MergeStmt(merge) => self.merge(id, merge, outer)?,
             Node::UpdateStmt(update) => {
-                let mut entries = self.change(
-                    id,
-                    update.relation(),
-                    update.from_clause().iter(),
-                    update.where_clause(),
-                    outer,
-                )?;
+                let entries = self.change(id, outer)?;
                 update
                     .target_list()
                     .iter()
                     .try_for_each(|target| self.own(id, Node::ResTarget(target), &outer.inner(&entries)))?;
-                self.returning(id, update.returning_clause(), &mut entries, outer)?;
+                self.returning(id, update.returning_clause(), entries, outer)?;
             }
             Node::DeleteStmt(delete) => {
-                let mut entries = self.change(
-                    id,
-                    delete.relation(),
-                    delete.using_clause().iter(),
-                    delete.where_clause(),
-                    outer,
-                )?;
-                self.returning(id, delete.returning_clause(), &mut entries, outer)?;
+                let entries = self.change(id, outer)?;
+                self.returning(id, delete.returning_clause(), entries, outer)?;
             }
             _ => {}
         }
@@ -145,7 +133,7 @@ impl<'a> Resolver<'a> {
             let arm = self.subquery(Node::SelectStmt(arm), Role::Arm, outer)?;
             self.model[id].arms.push(arm);
         }
-        let entries = self.change(id, None, select.from_clause().iter(), select.where_clause(), outer)?;
+        let entries = self.change(id, outer)?;
         let scope = &outer.inner(&entries);
         self.outputs(id, select, scope)?;
         let lists = [select.values_lists(), select.window_clause()].into_iter().flatten();
@@ -195,19 +183,19 @@ impl<'a> Resolver<'a> {
     }
 
     /// The target of a write, a `FROM` and a `WHERE`.
-    fn change(
-        &mut self,
-        id: QueryId,
-        target: Option<&'a RangeVar>,
-        from: impl Iterator<Item = Node<'a>>,
-        condition: Node<'a>,
-        outer: &Scope<'_, 'a>,
-    ) -> Result<Vec<Entry<'a>>> {
+    fn change(&mut self, id: QueryId, outer: &Scope<'_, 'a>) -> Result<Vec<Entry<'a>>> {
+        let (target, from, condition) = match self.model[id].node {
+            Node::SelectStmt(select) => (None, Some(select.from_clause()), select.where_clause()),
+            Node::UpdateStmt(update) => (update.relation(), Some(update.from_clause()), update.where_clause()),
+            Node::DeleteStmt(delete) => (delete.relation(), Some(delete.using_clause()), delete.where_clause()),
+            Node::InsertStmt(insert) => (insert.relation(), None, Node::None),
+            _ => return Err(Refusal::spelling()),
+        };
         let (mut entries, mut all) = (Vec::new(), Joined::default());
         if let Some(target) = target {
             all.add(self.target(id, target, &mut entries)?);
         }
-        for node in from {
+        for node in from.into_iter().flatten() {
             all.add(self.from(id, node, Seat::Trunk, &mut entries, outer)?);
         }
         if matches!(condition, Node::CurrentOfExpr(_)) {
@@ -223,13 +211,13 @@ impl<'a> Resolver<'a> {
             let rows = self.subquery(insert.select_stmt(), Role::Arm, outer)?;
             self.model[id].arms.push(rows);
         }
-        let mut entries = self.change(id, insert.relation(), [].into_iter(), Node::None, outer)?;
+        let mut entries = self.change(id, outer)?;
         entries.push(Entry::other_name("excluded", self.model[id].items[0]));
         let conflict = insert.on_conflict_clause().map(Node::OnConflictClause);
         for node in insert.cols().iter().chain(conflict) {
             self.own(id, node, &outer.inner(&entries))?;
         }
-        self.returning(id, insert.returning_clause(), &mut entries, outer)
+        self.returning(id, insert.returning_clause(), entries, outer)
     }
 
     /// The condition of a `MERGE` counts as one that restricts the target. What follows from that is for the rules to say.
@@ -248,14 +236,14 @@ impl<'a> Resolver<'a> {
         for clause in merge.merge_when_clauses() {
             self.own(id, Node::MergeWhenClause(clause), &outer.inner(&entries).ambiguous())?;
         }
-        self.returning(id, merge.returning_clause(), &mut entries, outer)
+        self.returning(id, merge.returning_clause(), entries, outer)
     }
 
     fn returning(
         &mut self,
         id: QueryId,
         clause: Option<&'a ReturningClause>,
-        entries: &mut Vec<Entry<'a>>,
+        mut entries: Vec<Entry<'a>>,
         outer: &Scope<'_, 'a>,
     ) -> Result<()> {
         let Some(clause) = clause else { return Ok(()) };
@@ -270,7 +258,7 @@ impl<'a> Resolver<'a> {
         clause
             .exprs()
             .iter()
-            .try_for_each(|expression| self.own(id, expression, &outer.inner(entries)))
+            .try_for_each(|expression| self.own(id, expression, &outer.inner(&entries)))
     }
 
     /// A query has what its subqueries have.

@@ -157,9 +157,9 @@ impl<'a> Lexed<'a> {
         self.pieces(self.token_at(location)).map(span)
     }
 
-    /// The token that stands so many before a location.
-    pub(crate) fn before(&self, location: usize, count: usize) -> Option<TextRange> {
-        self.tokens.get(self.token_at(location).checked_sub(count)?).cloned()
+    /// The token that stands before a location.
+    pub(crate) fn before(&self, location: usize) -> Option<TextRange> {
+        self.tokens.get(self.token_at(location).checked_sub(1)?).cloned()
     }
 
     pub(crate) fn expression(&self, node: Node<'_>) -> Result<TextRange> {

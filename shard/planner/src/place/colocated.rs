@@ -44,7 +44,7 @@ impl<'a> JoinOperand<'a> for Operand<'a> {
     }
 }
 
-impl<'a> Placer<'_, 'a> {
+impl<'m, 'a> Placer<'m, 'a> {
     pub(crate) fn add_colocated(&self, item: ItemId, placed: Placed, meeting: &mut Meeting) {
         let is_nullable = self.model[item].seat != Seat::Trunk;
         let key = |(at, key): (usize, ShardKey)| {
@@ -101,16 +101,13 @@ impl<'a> Placer<'_, 'a> {
     }
 
     /// Whether these conjuncts join a split item with a co-located one, by their shard keys or along a foreign key.
-    pub(crate) fn is_joined<'c>(
+    pub(crate) fn is_joined(
         &self,
         item: ItemId,
         placed: &Placed,
-        conjuncts: impl Iterator<Item = &'c Conjunct<'a>>,
+        conjuncts: impl Iterator<Item = &'m Conjunct<'a>>,
         colocated: &Colocated,
-    ) -> bool
-    where
-        'a: 'c,
-    {
+    ) -> bool {
         let pairs = self.pairs(item, conjuncts);
         let own = self.operand(item, placed.keys.iter().map(|&(at, key)| (Column { item, at }, key)));
         let is_colocated = |&other: &ItemId| {
@@ -134,10 +131,7 @@ impl<'a> Placer<'_, 'a> {
     }
 
     /// The columns of an item that these conjuncts say are equal to one of another item.
-    pub(crate) fn pairs<'c>(&self, item: ItemId, conjuncts: impl Iterator<Item = &'c Conjunct<'a>>) -> Vec<[Column; 2]>
-    where
-        'a: 'c,
-    {
+    pub(crate) fn pairs(&self, item: ItemId, conjuncts: impl Iterator<Item = &'m Conjunct<'a>>) -> Vec<[Column; 2]> {
         let equalities = conjuncts.filter_map(|conjunct| self.model.equality(&conjunct.test));
         let both_ways = equalities.flat_map(|[one, other]| [[one, other], [other, one]]);
         both_ways

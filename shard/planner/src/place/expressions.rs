@@ -7,7 +7,7 @@ use synapse_shard_sql::Footprint;
 use synapse_shard_sql::tree::{function_name, is_equal_sign, own_nodes};
 
 use super::{Meeting, Placer, Site};
-use crate::model::{Conjunct, QueryId, Role, Trait};
+use crate::model::{QueryId, Role, Test, Trait};
 use crate::refusal::{Refusal, Result, require};
 
 /// Each call of these has a value of its own, on one server too.
@@ -43,7 +43,7 @@ impl<'a> Placer<'_, 'a> {
         query
             .conjuncts
             .iter()
-            .try_for_each(|conjunct| self.conjunct_runs(conjunct, meeting, freedom))?;
+            .try_for_each(|conjunct| self.conjunct_runs(&conjunct.test, meeting, freedom))?;
         query
             .expressions
             .iter()
@@ -56,8 +56,8 @@ impl<'a> Placer<'_, 'a> {
     }
 
     /// For a conjunct NULL is as good as false. So `key IN (SELECT key …)` needs only the rows of this cell.
-    pub(crate) fn conjunct_runs(&self, conjunct: &Conjunct<'a>, meeting: &mut Meeting, freedom: Freedom) -> Result<()> {
-        let Some(node) = conjunct.node() else { return Ok(()) };
+    pub(crate) fn conjunct_runs(&self, test: &Test<'a>, meeting: &mut Meeting, freedom: Freedom) -> Result<()> {
+        let Test::Node(node) = *test else { return Ok(()) };
         if let Node::SubLink(link) = node
             && link.sub_link_type == SubLinkType::ANY_SUBLINK
             && (link.oper_name().is_empty() || is_equal_sign(link.oper_name()))

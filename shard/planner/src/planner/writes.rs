@@ -133,7 +133,7 @@ pub(crate) fn in_each_cell(planner: &mut Planner<'_, '_>, mut meeting: Meeting) 
         let is_moved = first
             .filter_map(subquery_location)
             .any(|location| planner.edits.is_replaced(location));
-        match planner.placer.conjunct_runs(conjunct, &mut tried, Freedom::Write) {
+        match planner.placer.conjunct_runs(&conjunct.test, &mut tried, Freedom::Write) {
             _ if is_moved => {}
             Ok(()) if !conjunct.node().is_some_and(|node| reads_late(planner, node)) => meeting = tried,
             Ok(()) | Err(_) => roots.extend(conjunct.node()),
@@ -155,11 +155,10 @@ pub(crate) fn in_each_cell(planner: &mut Planner<'_, '_>, mut meeting: Meeting) 
     let twice = "a WITH query is joined on the shard key, and otherwise too";
     require(stay.is_disjoint(&planner.done.ctes), twice)?;
     planner.done.ctes.extend(&stay);
-    planner.done.kept = stay;
-    planner.ctes(STATEMENT, |planner, cte| match planner.done.kept.contains(&cte) {
+    planner.ctes(STATEMENT, |planner, cte| match stay.contains(&cte) {
         true => Ok(()),
         false => {
-            let is_apart = planner.model[cte].outer_ctes.is_disjoint(&planner.done.kept);
+            let is_apart = planner.model[cte].outer_ctes.is_disjoint(&stay);
             require(is_apart, twice).and_then(|()| answer_once(planner, cte))
         }
     })

@@ -97,7 +97,7 @@ fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Re
     let Some(Node::ResTarget(first)) = insert.cols().first() else {
         return Err(Refusal::spelling());
     };
-    let bracket = planner.text.before(offset(first.location), 1);
+    let bracket = planner.text.before(offset(first.location));
     let end = bracket
         .and_then(|bracket| planner.text.pieces_at(bracket.start).next())
         .ok_or_else(Refusal::spelling)?

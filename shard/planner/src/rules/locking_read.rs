@@ -1,6 +1,6 @@
 //! A read that locks rows, and sorts them. Only a cell can lock its rows, so the whole query is pushed down, or refused.
 
-use super::whole_query::push_down;
+use super::whole_query;
 use crate::model::STATEMENT;
 use crate::place::{Freedom, Site};
 use crate::plan::Ending;
@@ -18,7 +18,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
         .map_err(locks_several_cells)?;
     let is_sorted_split = placed.site == Site::Split && !select.sort_clause().is_empty();
     require(is_sorted_split, "no cell can answer it alone").map_err(locks_several_cells)?;
-    push_down(planner, STATEMENT)?;
+    whole_query::apply(planner, STATEMENT)?;
     Ok(Some(Ending::Statement))
 }
 

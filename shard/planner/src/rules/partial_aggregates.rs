@@ -60,14 +60,9 @@ fn split_groups(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
         });
     }
     let stars = star_values(planner, id, &spots, &keys, &mut partial)?;
-    let fragment = partial_fragment(planner, id, &meeting, narrowing_to(planner, &correlated)?, &partial)?;
-    let fragment = planner.add_fragment(
-        Fragment {
-            demands: partial.demands,
-            ..fragment
-        },
-        &meeting.needs,
-    )?;
+    let mut fragment = partial_fragment(planner, id, &meeting, narrowing_to(planner, &correlated)?, &partial)?;
+    fragment.demands = partial.demands;
+    let fragment = planner.add_fragment(fragment, &meeting.needs)?;
     for (node, Combined(value, of_type)) in replaced {
         let value = match of_type {
             Some(at) => sql!["CAST(", value, " AS ", Bit::Type(fragment, at), ")"],

@@ -21,10 +21,6 @@ struct Columns {
 }
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<Pushed> {
-    push_down(planner, id).map(|()| Pushed::All)
-}
-
-pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
     let query = &planner.model[id];
     let placed = planner.placer.query(id);
     let unsorted = placed.clone().or_else(|_| planner.placer.unsorted(id, Freedom::None))?;
@@ -63,7 +59,7 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         after
     ];
     planner.edits.replace(span, final_query);
-    Ok(())
+    Ok(Pushed::All)
 }
 
 /// Whether a column of a query, or of one of its sides, has `COLLATE`.

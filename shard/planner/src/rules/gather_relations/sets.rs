@@ -60,7 +60,7 @@ pub(super) fn set_around<'a>(
         let is_of_seed = set.members.len() == 1 && conjunct.filters.contains(&seed);
         let is_of_trunk =
             conjunct.seat == Seat::Trunk && planner.model[seed].seat == Seat::Trunk && query.select().is_some();
-        if (is_of_seed || is_of_trunk) && pushes(planner, conjunct, &set.members, &mut set.meeting) {
+        if (is_of_seed || is_of_trunk) && pushes(planner, &conjunct.test, &set.members, &mut set.meeting) {
             set.conjuncts.push(at);
         } else if (is_of_seed || is_of_trunk) && planner.settings.depth == Depth::Best {
             set.implied.extend(implied_by(planner, conjunct, &set));
@@ -71,13 +71,7 @@ pub(super) fn set_around<'a>(
 
 fn implied_by<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, set: &Set<'a>) -> Option<Vec<Vec<Node<'a>>>> {
     let belongs = |node: &Node<'a>| {
-        let (test, mut meeting) = (Test::Node(*node), set.meeting.clone());
-        let alone = Conjunct {
-            test,
-            restricts: Vec::new(),
-            filters: Vec::new(),
-            seat: conjunct.seat,
-        };
+        let mut meeting = set.meeting.clone();
         let is_plain = |inner| {
             !matches!(inner, Node::SubLink(_))
                 && planner
@@ -86,7 +80,7 @@ fn implied_by<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, set: &Set<
                     .is_none_or(|meaning| meaning.uses.len() == 1)
         };
         own_nodes(*node).all(is_plain)
-            && pushes(planner, &alone, &set.members, &mut meeting)
+            && pushes(planner, &Test::Node(*node), &set.members, &mut meeting)
             && meeting.site == set.meeting.site
     };
     let of_arm = |arm| Some(Vec::from_iter(conjuncts(arm).into_iter().filter(belongs))).filter(|own| !own.is_empty());
@@ -119,7 +113,7 @@ fn joins<'a>(planner: &Planner<'_, 'a>, id: QueryId, item: ItemId, set: &mut Set
     let pushed = own
         .iter()
         .map(|(_, conjunct)| *conjunct)
-        .filter(|conjunct| pushes(planner, conjunct, &members, &mut before.clone()));
+        .filter(|conjunct| pushes(planner, &conjunct.test, &members, &mut before.clone()));
     let is_joined = match meeting.site.and(placed.site) {
         _ if seat == Seat::Nullable => false,
         _ if placed.site == Site::Split => {
@@ -140,7 +134,7 @@ fn joins<'a>(planner: &Planner<'_, 'a>, id: QueryId, item: ItemId, set: &mut Set
     if !is_joined
         || !on
             .clone()
-            .all(|(_, conjunct)| pushes(planner, conjunct, &members, &mut meeting))
+            .all(|(_, conjunct)| pushes(planner, &conjunct.test, &members, &mut meeting))
     {
         return false;
     }
@@ -164,12 +158,12 @@ pub(super) fn has_primary_key(planner: &Planner<'_, '_>, item: ItemId, columns: 
 }
 
 /// Whether a conjunct can stand in the fragment of these relations. If so, the meeting has what it needs.
-fn pushes<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, members: &[ItemId], meeting: &mut Meeting) -> bool {
+fn pushes<'a>(planner: &Planner<'_, 'a>, test: &Test<'a>, members: &[ItemId], meeting: &mut Meeting) -> bool {
     let (model, mut tried) = (planner.model, meeting.clone());
     let is_member = |used: &Use| members.contains(&used.item()) && !model[used.item()].is_hidden;
-    let uses = model.uses_of_test(&conjunct.test);
-    let is_plain = match conjunct.test {
-        Test::Using(_) => model.equality(&conjunct.test).is_some(),
+    let uses = model.uses_of_test(test);
+    let is_plain = match *test {
+        Test::Using(_) => model.equality(test).is_some(),
         Test::Node(root) => own_nodes(root).all(|node| match (model.meaning(node), model.subquery(node)) {
             (Some(meaning), _) => meaning.uses.len() == 1 || meaning.exact.is_some() || members.len() == 1,
             // A column that `USING` has merged has no name in the fragment.
@@ -180,10 +174,7 @@ fn pushes<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, members: &[Ite
     let is_pushed = is_plain
         && !uses.is_empty()
         && uses.iter().all(is_member)
-        && planner
-            .placer
-            .conjunct_runs(conjunct, &mut tried, Freedom::None)
-            .is_ok();
+        && planner.placer.conjunct_runs(test, &mut tried, Freedom::None).is_ok();
     if is_pushed {
         *meeting = tried;
     }

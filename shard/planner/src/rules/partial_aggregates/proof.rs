@@ -41,7 +41,7 @@ pub(super) fn grouped_meeting<'a>(
     )?;
     for conjunct in &query.conjuncts {
         match is_free(model.uses_of_test(&conjunct.test)) {
-            true => placer.conjunct_runs(conjunct, &mut meeting, Freedom::None)?,
+            true => placer.conjunct_runs(&conjunct.test, &mut meeting, Freedom::None)?,
             false => {
                 correlated.push(correlated_sides(planner, id, conjunct).ok_or_else(|| Refusal::new(for_each_row))?)
             }
