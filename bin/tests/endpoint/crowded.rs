@@ -26,7 +26,8 @@ async fn a_cancel_behind_begin_commits_nothing() {
     let (of_server, failed) = (direct.read("ZZ").await, "E57014 ZE E25P02 ZE");
     for (begin, wanted) in [
         ("Q BEGIN", &*of_server),
-        ("P BEGIN|B|E|S", failed),
+        ("P BEGIN|B|E|S", &format!("1 2 {of_server}")),
+        ("Pb BEGIN|Bb|E|S", failed),
         ("Q BEGIN; DELETE FROM t", failed),
     ] {
         client.send(&format!("{begin}|{insert}")).await;

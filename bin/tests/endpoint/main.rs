@@ -20,6 +20,7 @@ mod moves;
 mod network;
 mod one_node;
 mod overlaps;
+mod own_statements;
 mod prepared;
 mod presets;
 mod protocol;

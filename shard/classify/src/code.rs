@@ -200,7 +200,7 @@ impl Code {
             ("current_user" | "current_role" | "user" | "current_schema", _) => self.own |= Leaves::READS_SESSION,
             ("nextval" | "setval" | "restart", _) => self.own |= Leaves::MOVES_SEQUENCE,
             ("execute", _) => self.own |= Leaves::OPAQUE,
-            ("create" | "listen" | "unlisten" | "prepare" | "discard", _)
+            ("create" | "listen" | "unlisten" | "prepare" | "deallocate" | "discard", _)
             | ("into", ["temp" | "temporary", ..])
             | ("with", ["hold", ..]) => self.own |= Leaves::HOLDS,
             _ => {}

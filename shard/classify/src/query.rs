@@ -97,7 +97,8 @@ impl Judge<'_> {
             Node::FuncCall(call) => return self.call(call),
             Node::RangeVar(relation) => {
                 named.read.extend(relation.relname());
-                return self.relation(relation);
+                let lists = relation.relname() == Some("pg_prepared_statements");
+                return self.leaves(lists.then_some(SessionEffect::ListsStatements), self.relation(relation));
             }
             Node::ColumnRef(column) => match column.fields().iter().next_back().and_then(Node::as_str) {
                 Some(name) if SYSTEM_COLUMNS.contains(&name) => return Effect::Local,

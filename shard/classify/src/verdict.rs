@@ -72,6 +72,8 @@ pub enum SessionEffect {
     Deallocate(String),
     /// The statement drops all prepared statements.
     DeallocateAll,
+    /// The statement reads `pg_prepared_statements`.
+    ListsStatements,
     /// The statement opens a transaction block.
     Begins,
     /// The statement may draw from a sequence.

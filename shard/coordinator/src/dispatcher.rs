@@ -63,6 +63,8 @@ pub struct Server {
     pub cell: CellName,
     /// Whether it is a writer that has `synapse.check_snapshot`.
     pub checks_snapshots: bool,
+    /// Whether every role can read its placement. Version 0.2.0 lacks that grant.
+    pub shows_placement: bool,
 }
 
 /// How far the statements of the present exchange have come that do not simply run in one cell.
@@ -93,12 +95,9 @@ impl Dispatcher {
 
     /// [`Relay::need`]. Before the session gets a connection, its first statement with a key says in which cell.
     pub fn need(&mut self, relay: &mut Relay, cache: &mut Cache) -> Need {
-        if self.map.is_none() {
-            return relay.need(cache, &mut Direct);
-        }
-        let need = relay.need(cache, self);
+        let need = relay.need(cache);
         self.follow(relay);
-        if need == Need::Server && relay.exchange.phase != Phase::Settling {
+        if self.map.is_some() && need == Need::Server && relay.exchange.phase != Phase::Settling {
             first_cell::choose(self, relay, cache);
         }
         need
@@ -234,11 +233,6 @@ impl Driver for Dispatcher {
         cache: &mut Cache,
     ) -> Sent {
         Turn::of(self, binding).noting_draws(|turn| requests::send(turn, message, following, cache))
-    }
-
-    fn takes_query(&mut self, relay: &mut Relay, cache: &mut Cache) -> bool {
-        self.follow(relay);
-        first_cell::defer_begin(self, relay, cache)
     }
 
     fn takes_error(&mut self, binding: &mut Binding<'_>, error: Response<'_>) -> bool {

@@ -9,25 +9,11 @@ use synapse_shard_router::Demand;
 use crate::decide::values_of;
 use crate::dispatcher::Dispatcher;
 use crate::one_cell::reads_last_value;
-use crate::routing::Stage;
-
-/// Answers a lone `BEGIN`, because only the next statement says where the transaction belongs.
-pub(crate) fn defer_begin(state: &mut Dispatcher, relay: &mut Relay, cache: &mut Cache) -> bool {
-    let is_deferred = state.routing.is_none() && relay.defer_begin(cache);
-    if is_deferred {
-        state.routing().stage = Stage::Deferred;
-    }
-    is_deferred
-}
 
 /// The session is about to get a connection. Its first statement with a key says in which cell.
-pub(crate) fn choose(state: &mut Dispatcher, relay: &mut Relay, cache: &mut Cache) {
+pub(crate) fn choose(state: &mut Dispatcher, relay: &Relay, cache: &mut Cache) {
     if state.routing().needs.is_empty() {
         state.routing().needs = first_needs(state, relay, cache).unwrap_or_default();
-    }
-    if state.routing().stage == Stage::Deferred {
-        state.routing().stage = Stage::Open;
-        relay.begin_again();
     }
 }
 

@@ -8,7 +8,7 @@ use synapse_shard_relay::wire::{FromClient, PORTAL, Request, STATEMENT, numbers,
 use synapse_shard_relay::{Arguments, Sent, Stalled, statements};
 use synapse_shard_router::has_key_of_other_use;
 
-use crate::checks::Check;
+use crate::checks::{Before, Check};
 use crate::coordinator::Task;
 use crate::decide::Routed;
 use crate::dispatcher::Turn;
@@ -78,7 +78,7 @@ fn run_query(turn: &mut Turn<'_>, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
         let turn = &mut Turn::of(turn.state, binding);
         distributed::note_statement(turn, verdict);
         checks::count(turn, check.as_ref());
-        checks::guard(turn, check.as_ref()?)
+        checks::guard(turn, check.as_ref()?, Before::query(verdict))
     })
 }
 
@@ -97,7 +97,7 @@ fn bind(turn: &mut Turn<'_>, portal: &[u8], rest: &[u8], following: &[u8], cache
         None => route_bind(turn, portal, name, values)?,
     };
     turn.binding.bind(portal, statement, values, |binding| {
-        checks::guard(&mut Turn::of(turn.state, binding), check.as_ref()?)
+        checks::guard(&mut Turn::of(turn.state, binding), check.as_ref()?, Before::Statement)
     })?;
     turn.state.progress.framing.binds(check.as_ref());
     checks::count(turn, check.as_ref());

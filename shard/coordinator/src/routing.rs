@@ -56,8 +56,6 @@ pub(crate) enum Stage {
     /// No statement has needed a certain cell.
     #[default]
     Open,
-    /// The client has its answer to `BEGIN`, which no server has seen.
-    Deferred,
     /// No statement has needed a certain cell, but one has given an answer that may differ in a repeat.
     Answered,
     /// The transaction has left the cell in which it had begun before it needed any.

@@ -47,3 +47,9 @@ fn a_statement_for_several_cells_is_divided() {
 fn all_cells_follow_a_change_of_main() {
     play(include_str!("tests/broadcasts.txt"));
 }
+
+/// No statement and no round trip comes back unseen. A change that saves some records that here.
+#[test]
+fn each_kind_of_work_costs_what_its_file_says() {
+    play(include_str!("tests/costs.txt"));
+}

@@ -106,9 +106,12 @@ fn follow_node(
     backend.provisional = node_pools.provisional.load(Ordering::Relaxed);
     backend.reserves = node_pools.reserves.load(Ordering::Relaxed);
     backend.has_peers = node_pools.has_peers.load(Ordering::Relaxed);
+    // The same version of the schema has brought all three.
+    let proves_order = node_pools.proves_order.load(Ordering::Relaxed);
     Server {
         cell: node_pools.cell,
-        checks_snapshots: *access == Access::Write && node_pools.proves_order.load(Ordering::Relaxed),
+        checks_snapshots: *access == Access::Write && proves_order,
+        shows_placement: proves_order,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::output::HELD_BYTES_MAX;
 use crate::sequences::NO_CLIENT;
 use crate::state::{Flow, Phase, QuorumWait, Status};
 use crate::wire::{Field, FromClient, FromServer, HEADER, Request, Response, USER_TYPE, header, numbers, text};
-use crate::{Binding, Driver, Pooling, Problem, Step, effects, settle, types};
+use crate::{Binding, Driver, Pooling, Problem, Step, begin, effects, settle, types};
 
 /// A longer row is passed on in pieces.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
@@ -131,6 +131,7 @@ impl Binding<'_> {
                 settle::internal_answer(self, internal_query, message)
             }
             (FromServer::Notice, _) => self.notice(message),
+            (FromServer::Error, Some(Answer::Begin)) => begin::has_failed(self, message),
             (FromServer::Error, Some(_)) => {
                 if !driver.takes_error(self, message) {
                     self.error(message);
@@ -345,8 +346,10 @@ impl Binding<'_> {
         {
             relay.names.undo(skipped.mark);
             backend.has_unnamed = false;
-            if matches!(skipped.answer, Answer::Discarded) {
-                backend.last_draw = Some(NO_CLIENT);
+            match skipped.answer {
+                Answer::Discarded => backend.last_draw = Some(NO_CLIENT),
+                Answer::Kept => backend.kept.forget(),
+                _ => {}
             }
         }
         if relay.exchange.phase == Phase::Open {

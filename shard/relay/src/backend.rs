@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use synapse_shard_buffers::remove;
 
 use crate::inspect::Inspection;
+use crate::kept::Kept;
 use crate::names::{Description, Shape};
 use crate::types::Rows;
 use crate::wire::{FromClient, put};
@@ -41,6 +42,7 @@ pub struct Backend {
     /// What was set since it was opened.
     pub(crate) settings: Settings,
     pub(crate) prepared: HashMap<Box<[u8]>, Prepared>,
+    pub(crate) kept: Kept,
     /// The prepared statements that only occupy a name of a client.
     pub(crate) stand_ins: Vec<Box<[u8]>>,
     /// Counts uses of statements.
@@ -126,6 +128,10 @@ pub(crate) enum Answer {
     Hidden,
     /// The answer to `DISCARD SEQUENCES`. Only an error goes to the client.
     Discarded,
+    /// The answer to the `Parse` of a statement that the connection keeps. Only an error goes to the client.
+    Kept,
+    /// An answer to the `BEGIN` that the relay has deferred.
+    Begin,
     /// The description of a statement, with what has come so far.
     Shape(Shape, Box<Description>),
     /// The description of a statement whose parameters may need a translation.
@@ -243,6 +249,7 @@ impl Backend {
         for prepared in self.prepared.values_mut() {
             prepared.shape = None;
         }
+        self.kept.forget();
     }
 
     /// Whether all answers are in. If not, they are asked for.

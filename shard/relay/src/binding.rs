@@ -102,6 +102,7 @@ impl Binding<'_> {
         {
             sequences::disown(self);
         }
+        self.backend.kept.forget();
         self.backend.expect(Answer::InternalQuery(InternalQuery::Leave));
         self.begin_elsewhere();
     }

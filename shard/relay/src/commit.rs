@@ -5,7 +5,7 @@ use synapse_shard_classify::Effect;
 use crate::backend::Answer;
 use crate::state::Status;
 use crate::wire::Response;
-use crate::{Binding, Sent, Stalled, one_node};
+use crate::{Binding, Sent, Stalled, kept, one_node};
 
 /// No setting of the session changes the form of these values.
 const COMMIT_ID: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
@@ -109,7 +109,7 @@ pub(crate) fn ask_for_id(binding: &mut Binding<'_>) -> Sent {
             {
                 binding.run(&sql);
             }
-            binding.insert(&id_query(&calls(binding)), Answer::CommitId);
+            kept::run(binding, &id_query(&calls(binding)), None, Answer::CommitId);
             binding.relay.transaction.commit = Commit::Asked;
             binding.drain()
         }

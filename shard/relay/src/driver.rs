@@ -26,11 +26,6 @@ pub trait Driver {
         }
     }
 
-    /// The next message is a `Query`, and the session has no connection.
-    fn takes_query(&mut self, _relay: &mut Relay, _cache: &mut Cache) -> bool {
-        false
-    }
-
     /// A statement has failed.
     fn takes_error(&mut self, _binding: &mut Binding<'_>, _error: Response<'_>) -> bool {
         false

@@ -8,7 +8,8 @@ use crate::settings::ROLES;
 use crate::settle::Change;
 use crate::state::{Outcome, QuorumWait};
 use crate::{
-    Binding, Problem, Sent, Settings, Stalled, defaults, handover, inspect, one_node, sequences, statements, vouch,
+    Binding, Problem, Sent, Settings, Stalled, defaults, handover, inspect, kept, one_node, sequences, statements,
+    vouch,
 };
 
 /// How the command tags of schema changes begin.
@@ -16,6 +17,9 @@ const DDL: [&[u8]; 3] = [b"CREATE", b"ALTER", b"DROP"];
 
 /// Notes what a statement that is being sent may leave.
 pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
+    if session_effects.iter().any(may_deallocate) {
+        binding.backend.kept.forget();
+    }
     for session_effect in session_effects {
         match session_effect {
             SessionEffect::Taint => binding.backend.taint = binding.backend.taint.max(Taint::State),
@@ -43,6 +47,7 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::LastValue
             | SessionEffect::Maintenance
             | SessionEffect::Begins
+            | SessionEffect::ListsStatements
             | SessionEffect::ChangesRoles
             | SessionEffect::WritesLargeObject
             | SessionEffect::SharesSnapshot => {}
@@ -57,6 +62,18 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             }
         }
     }
+}
+
+/// Code with `DEALLOCATE` or `DISCARD` may pin its session, and dynamic SQL is inspected.
+fn may_deallocate(session_effect: &SessionEffect) -> bool {
+    matches!(
+        session_effect,
+        SessionEffect::Deallocate(_)
+            | SessionEffect::DeallocateAll
+            | SessionEffect::Unparsed
+            | SessionEffect::Pins
+            | SessionEffect::Inspect(Suspicion::Unproven | Suspicion::Opaque, _)
+    )
 }
 
 /// Notes a command tag.
@@ -174,6 +191,7 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::DefinesCode
             | SessionEffect::Draws
             | SessionEffect::Begins
+            | SessionEffect::ListsStatements
             | SessionEffect::PinsForGood
             | SessionEffect::Unparsed => {}
         }
@@ -190,6 +208,8 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
             one_node::refuse_large_object(binding)?;
         } else if *session_effect == SessionEffect::ChangesRoles {
             one_node::watch_roles(binding)?;
+        } else if *session_effect == SessionEffect::ListsStatements {
+            kept::close_all(binding);
         } else if *session_effect == SessionEffect::SharesSnapshot {
             one_node::read_on_writer(binding)?;
         } else if let SessionEffect::ResetsMidway(setting) = session_effect {

@@ -6,7 +6,7 @@ use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::settings::WITHOUT_WAITING;
 use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
-use crate::{Binding, Pooling, Problem, Settings, Step, effects, inspect, settle};
+use crate::{Binding, Pooling, Problem, Settings, Step, begin, effects, inspect, settle};
 
 const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
 /// With [`RESET`] this is `DISCARD ALL`, but for prepared statements, plans and sequences.
@@ -24,6 +24,7 @@ pub fn begin(binding: &mut Binding<'_>) {
     if binding.relay.status == Status::Failed {
         binding.backend.internal_query(InternalQuery::Abort, ABORT);
     }
+    begin::send(binding);
     settle::finish_if_settled(binding);
 }
 
@@ -70,6 +71,7 @@ pub fn release_unread(binding: &mut Binding<'_>) -> bool {
     // Nobody has asked what its code has left, so it is cleaned for this client too.
     if binding.backend.inspection.take().is_some() {
         binding.backend.last_client = u64::MAX;
+        binding.backend.kept.forget();
     }
     !binding.backend.is_pinned() && !binding.backend.is_abandoned && binding.relay.pooling != Pooling::Session
 }
@@ -109,6 +111,7 @@ pub fn leave(binding: &mut Binding<'_>) -> bool {
     (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
     (backend.pin, backend.taint) = (Pin::Free, Taint::None);
     backend.prepared.clear();
+    backend.kept.forget();
     backend.internal_query(InternalQuery::Apply, "DISCARD ALL");
     true
 }

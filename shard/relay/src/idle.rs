@@ -6,7 +6,7 @@ use synapse_shard_oids::may_differ;
 use crate::names::Named;
 use crate::state::{Phase, Status};
 use crate::wire::{FromClient, FromServer, Request, numbers, text};
-use crate::{Driver, Need, Pooling, Problem, Relay};
+use crate::{Need, Problem, Relay, begin};
 
 /// What the client has sent up to its next `Sync` or `Query`.
 #[derive(Default)]
@@ -20,7 +20,7 @@ struct Waiting {
 
 impl Relay {
     /// Does what needs no server.
-    pub fn need(&mut self, cache: &mut Cache, driver: &mut dyn Driver) -> Need {
+    pub fn need(&mut self, cache: &mut Cache) -> Need {
         if self.exchange.phase == Phase::Settling {
             return Need::Server;
         }
@@ -41,7 +41,7 @@ impl Relay {
                 _ if size > LongText::BYTES_MIN && self.long_text(cache).is_some() => return Need::Parse,
                 _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
                 FromClient::Parse if self.prepares_begin(cache) => {}
-                FromClient::Query if driver.takes_query(self, cache) => {}
+                _ if begin::defer(self, cache).is_some() => {}
                 _ if self.is_cancel_due && self.cancel_waiting(cache) => {}
                 _ => return Need::Server,
             }
@@ -104,38 +104,6 @@ impl Relay {
         self.transaction.is_on_replica
     }
 
-    /// Answers a lone `BEGIN` without a server. [`Relay::begin_again`] sends it with the next turn.
-    pub fn defer_begin(&mut self, cache: &mut Cache) -> bool {
-        let is_new = self.is_idle() && self.cursor == 0;
-        if !is_new || self.pooling == Pooling::Statement || !self.complete_lone_begin(cache) {
-            return false;
-        }
-        self.status = Status::InBlock;
-        self.output.push(FromServer::ReadyForQuery, &[self.status as u8]);
-        self.output.release();
-        true
-    }
-
-    /// If the next message is only `BEGIN`, the client gets its command tag.
-    fn complete_lone_begin(&mut self, cache: &mut Cache) -> bool {
-        let first = Request::first(&self.input[self.cursor..]);
-        let Some(query) = first.filter(|message| message.tag == FromClient::Query) else {
-            return false;
-        };
-        let sql = text(query.body).0.trim_ascii();
-        let is_lone = !sql.strip_suffix(b";").unwrap_or(sql).contains(&b';');
-        let is_begin = is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin;
-        if is_begin {
-            let is_start = sql.get(..5).is_some_and(|word| word.eq_ignore_ascii_case(b"start"));
-            self.output.push(
-                FromServer::CommandComplete,
-                if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" },
-            );
-            self.cursor += query.size();
-        }
-        is_begin
-    }
-
     /// Takes a cancel request while the client waits for a connection.
     ///
     /// A server can be cancelled only in a statement that takes time, and `SET` takes none. If it failed here, the rest of a
@@ -153,10 +121,6 @@ impl Relay {
         }
         if next.opens_block && self.status == Status::Idle && !self.output.is_repeating() {
             self.status = Status::InBlock;
-        }
-        // Drivers do not expect `BEGIN` to fail, and would not roll back. The next statement gets the error, as on a server.
-        if self.status == Status::InBlock && self.complete_lone_begin(cache) {
-            self.finish(Status::InBlock);
         }
         self.fail(cancelled());
         true

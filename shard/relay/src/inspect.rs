@@ -121,6 +121,14 @@ pub(crate) fn reads_setting(binding: &mut Binding<'_>, name: &str, effect: Effec
 /// The transaction is over. A pinned session is inspected only when it may have become free.
 pub(crate) fn begin(binding: &mut Binding<'_>) {
     let Binding { relay, backend } = binding;
+    // A deferred trigger runs after the statement for the commit id has been prepared again.
+    let may_hold = backend
+        .inspection
+        .as_ref()
+        .is_some_and(|inspection| inspection.may_hold);
+    if may_hold || relay.transaction.pin_in_doubt {
+        backend.kept.forget();
+    }
     let stays = backend.pin == Pin::Lasting || backend.pin == Pin::Held && !relay.transaction.pin_in_doubt;
     let Some(inspection) = backend.inspection.as_mut().filter(|_| !stays) else {
         return settle::read_back(binding);
@@ -138,7 +146,6 @@ pub(crate) fn begin(binding: &mut Binding<'_>) {
     let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
     let named = named.chain(&relay.unnamed.read);
     let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
-    let may_hold = inspection.may_hold;
     backend.internal_query(InternalQuery::Inspect, &sql);
     settle::ask_for_state(binding, may_hold);
 }

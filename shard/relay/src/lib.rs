@@ -31,6 +31,7 @@
 
 mod answers;
 mod backend;
+mod begin;
 mod binding;
 mod bound;
 pub mod commit;
@@ -41,6 +42,7 @@ pub mod handover;
 mod idle;
 pub mod inspect;
 pub mod internal;
+mod kept;
 mod loss;
 mod memory;
 mod names;

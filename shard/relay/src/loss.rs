@@ -176,6 +176,7 @@ impl Relay {
         (self.cursor, self.status, self.exchange) = (0, from, Exchange::default());
         self.transaction = Transaction {
             from,
+            begin: self.transaction.begin.take(),
             repeats: repeats + 1,
             reads_on_writer: self.transaction.reads_on_writer,
             ..Transaction::default()

@@ -10,7 +10,7 @@ use crate::requests::{ALL_ROWS, NO_ARGUMENTS};
 use crate::state::{Flow, Phase, SimpleQuery, Status};
 use crate::types::Rows;
 use crate::wire::{FromClient, FromServer, Request, text};
-use crate::{Binding, Problem, Sent, effects, settle, statements, types};
+use crate::{Binding, Guard, Problem, Sent, effects, kept, settle, statements, types};
 
 /// The name of our statement and of our portal. They leave the client's unnamed ones alone.
 pub(crate) const OWN: &[u8] = b"synapse_own\0";
@@ -41,6 +41,14 @@ impl Binding<'_> {
     /// Runs a statement of ours. The client sees only its error.
     pub fn run(&mut self, sql: &str) {
         self.insert(sql, Answer::Hidden);
+    }
+
+    /// Runs a guard before a `Bind`, or before a statement of ours.
+    pub fn run_guard(&mut self, guard: &Guard<'_>) {
+        match guard {
+            Guard::Prepared { sql, argument } => kept::run(self, sql, Some(*argument), Answer::Hidden),
+            Guard::Text { sql, .. } => self.run(sql),
+        }
     }
 
     /// Runs a statement of ours whose answer the driver gets.

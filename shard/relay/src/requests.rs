@@ -12,8 +12,8 @@ use crate::statements::ServerName;
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
 use crate::{
-    Binding, Driver, Problem, Sent, Stalled, Step, commit, defaults, effects, inspect, one_node, sequences, statements,
-    types,
+    Binding, Driver, Problem, Sent, Stalled, Step, begin, commit, defaults, effects, inspect, one_node, sequences,
+    statements, types,
 };
 
 /// No more messages are taken while the server has not taken this many bytes.
@@ -229,7 +229,7 @@ impl Binding<'_> {
 
     /// The message at the cursor is a `Query`. An error from now on is its own.
     pub fn begin_query(&mut self) -> Sent {
-        self.drain()?;
+        begin::drain_others(self)?;
         self.relay.exchange.query = SimpleQuery::Begun;
         Ok(())
     }
@@ -247,7 +247,7 @@ impl Binding<'_> {
             && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
         let converts = commits && verdict.effect == Effect::Write && !verdict.has_parameters;
         if !converts {
-            self.drain()?;
+            begin::drain_others(self)?;
         }
         commit::runs(
             self,
@@ -264,13 +264,13 @@ impl Binding<'_> {
         self.backend.has_unnamed = false;
         match (guard(self), converts) {
             (None, true) => {}
-            (Some(guard), true) => self.run(&guard.sql),
+            (Some(guard), true) | (Some(guard @ Guard::Prepared { .. }), false) => self.run_guard(&guard),
             (None, false) => {
                 self.close_exchange(FromClient::Query, &[sql, b"\0"]);
                 return Ok(());
             }
-            (Some(guard), false) => {
-                let (spliced, sql) = Spliced::new(sql, guard, is_first);
+            (Some(Guard::Text { sql: guard, places }), false) => {
+                let (spliced, sql) = Spliced::new(sql, guard, places, is_first);
                 self.relay.exchange.spliced = Some(Box::new(spliced));
                 self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
                 return Ok(());
@@ -280,6 +280,10 @@ impl Binding<'_> {
         self.send(FromClient::Parse, &[b"\0", sql, &[0; 3]], Answer::Hidden);
         self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
         self.execute_for_query(verdict);
+        // The portal of a `Query` ends with it. An open one would keep its snapshot, and its tables in use.
+        if self.relay.exchange.block != Status::Idle {
+            self.send(FromClient::Close, &[b"P\0"], Answer::Hidden);
+        }
         self.end_query()
     }
 
@@ -336,7 +340,7 @@ impl Binding<'_> {
         }
         let arguments = types::arguments(self, on_server.bytes(), verdict.as_deref(), arguments)?;
         if let Some(guard) = guard(self) {
-            self.run(&guard.sql);
+            self.run_guard(&guard);
         }
         self.send(
             FromClient::Bind,

@@ -4,11 +4,24 @@ use crate::wire::{Field, FromServer, Response, text};
 
 /// A `SELECT` that has to run before a client's statement, in its transaction. The client sees only its errors.
 #[derive(Debug)]
-pub struct Guard<'a> {
-    /// Its first column has the name [`Guard::COLUMN`].
-    pub sql: String,
-    /// The offsets in the text of a `Query` at which it runs.
-    pub places: &'a [usize],
+pub enum Guard<'a> {
+    /// One that each connection prepares once. A `Query` follows it in the extended form, so that must be a lone statement
+    /// without parameters.
+    ///
+    /// SQL's `EXECUTE` could run it within the text. But that takes its snapshot before it locks the statement's tables.
+    Prepared {
+        /// With the parameter `$1`, an `integer`.
+        sql: &'static str,
+        /// The value of that.
+        argument: i32,
+    },
+    /// One that the server parses each time.
+    Text {
+        /// Its first column has the name [`Guard::COLUMN`].
+        sql: String,
+        /// The offsets in the text of a `Query` at which it runs.
+        places: &'a [usize],
+    },
 }
 
 impl Guard<'_> {
@@ -29,16 +42,16 @@ pub(crate) struct Spliced {
 
 impl Spliced {
     /// Returns the text with its guards too.
-    pub(crate) fn new(sql: &[u8], guard: Guard<'_>, is_first: bool) -> (Self, Vec<u8>) {
-        let (statement, mut text, mut done) = (guard.sql + ";", Vec::new(), 0);
-        for place in guard.places {
+    pub(crate) fn new(sql: &[u8], guard: String, places: &[usize], is_first: bool) -> (Self, Vec<u8>) {
+        let (statement, mut text, mut done) = (guard + ";", Vec::new(), 0);
+        for place in places {
             text.extend([&sql[done..*place], statement.as_bytes()].concat());
             done = *place;
         }
         text.extend(&sql[done..]);
         let characters = |place: &usize| String::from_utf8_lossy(&sql[..*place]).chars().count();
         let spliced = Spliced {
-            places: guard.places.iter().map(characters).collect(),
+            places: places.iter().map(characters).collect(),
             length: statement.len(),
             is_answering: false,
             is_first,

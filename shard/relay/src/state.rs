@@ -6,6 +6,7 @@ use std::sync::Arc;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
 use crate::Problem;
+use crate::begin::Deferred;
 use crate::commit::Commit;
 use crate::names::Shape;
 use crate::one_node::RoleWatch;
@@ -55,6 +56,7 @@ pub enum Ended {
 pub struct Transaction {
     /// The status before its first message.
     pub(crate) from: Status,
+    pub(crate) begin: Option<Deferred>,
     pub(crate) repeats: u8,
     /// Whether it may have written on the present connection.
     pub wrote: bool,

@@ -109,6 +109,7 @@ fn prepare(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], answer: An
         return NO_SHAPE.with(Arc::clone);
     }
     let shape = Shape::default();
+    binding.backend.kept.forget_name(name);
     binding.send(FromClient::Close, &[b"S", name, b"\0"], Answer::Hidden);
     binding.send(FromClient::Parse, &[name, b"\0", definition], answer);
     ask_for_shape(binding, name, &shape, u64::from(definition == STAND_IN) << 1);
@@ -251,6 +252,7 @@ pub fn know_parameters(binding: &mut Binding<'_>, name: &[u8]) -> Sent {
 pub(crate) fn close(binding: &mut Binding<'_>, name: &[u8]) {
     binding.send(FromClient::Close, &[b"S", name, b"\0"], Answer::Passed);
     binding.backend.prepared.remove(name);
+    binding.backend.kept.forget_name(name);
     binding.relay.names.set(name, None);
 }
 

@@ -8,7 +8,8 @@ use synapse_shard_classify::Cache;
 use crate::wire::{Field, Message, Response, put};
 use crate::{Backend, Binding, Direct, Loss, Need, Pooling, Problem, Relay, Settings, Step, handover};
 
-const COMMIT_ID: &str = "3|1|2|D\0\x02\0\0\0\x017\0\0\0\x041/2A|CSELECT 1\0|3|3";
+const COMMIT_ID: &str = "3|1|2|D\0\x02\0\0\0\x017\0\0\0\x041/2A|CSELECT 1\0|3";
+const BEGUN: &str = "3|1|2|CBEGIN\0|3";
 
 /// Messages as `tag body|tag body`.
 fn bytes(script: &str) -> Vec<u8> {
@@ -53,7 +54,7 @@ impl Bench {
     /// Returns the tags that go to the server, and those that go to the client.
     fn client(&mut self, script: &str) -> String {
         self.relay.receive(&bytes(script));
-        if self.backend.is_none() && self.relay.need(&mut self.cache, &mut Direct) == Need::Server {
+        if self.backend.is_none() && self.relay.need(&mut self.cache) == Need::Server {
             self.backend = Some(Backend::default());
             handover::begin(&mut self.binding().unwrap());
         }
@@ -111,15 +112,15 @@ fn rows_that_come_together_are_passed_on_recorded_and_compared() {
                 bench.binding().unwrap().hear(rest, &mut Direct);
             };
             let mut bench = Bench::new();
-            bench.client("QBEGIN\0|QTABLE t\0");
-            bench.server("CBEGIN\0|ZT");
+            assert_eq!(bench.client("QBEGIN\0|QTABLE t\0"), "CPBECQ CZ");
+            bench.server(BEGUN);
             hear(&mut bench, first);
             assert_eq!(bench.relay.output(), bytes(first));
             bench.client("");
             assert_eq!(bench.lose(), Loss::RolledBack);
             assert!(bench.relay.repeat());
-            bench.client("");
-            assert_eq!(bench.server("CBEGIN\0|ZT"), "Q ");
+            assert_eq!(bench.client(""), "CPBECQ ");
+            bench.server(BEGUN);
             hear(&mut bench, again);
             assert_eq!(bench.client(""), " ", "the client gets no row twice");
             let failure = bench.relay.failure.as_ref();
@@ -143,7 +144,7 @@ fn a_statement_whose_shared_name_changes_while_it_is_prepared_has_not_changed_it
 fn a_message_above_the_limit_is_refused_at_its_header() {
     let mut bench = Bench::new();
     bench.relay.receive(b"Q\x20\0\0\0");
-    assert_eq!(bench.relay.need(&mut bench.cache, &mut Direct), Need::End);
+    assert_eq!(bench.relay.need(&mut bench.cache), Need::End);
     assert_eq!(
         Response::first(bench.relay.output()).unwrap().field(Field::Code),
         b"54000"

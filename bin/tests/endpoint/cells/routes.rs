@@ -67,7 +67,8 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
     cases!(
         no_schema_change_misplaces_a_row(&mut b),
         a_new_table_is_routed_at_once(&cluster, twin.pooled),
-        a_stale_map_is_noticed_by_the_cell(&cluster)
+        a_stale_map_is_noticed_by_the_cell(&cluster),
+        a_check_reads_the_placement_after_it_has_locked_it(&cluster)
     );
 }
 
@@ -235,6 +236,24 @@ async fn a_stale_map_is_noticed_by_the_cell(cluster: &Cluster) {
         has(&client.run(script).await, &format!("({at})"));
         assert_eq!(client.error, "");
     }
+}
+
+/// A move deletes its rows once no transaction has that lock. A check with an older snapshot would let a read find none.
+async fn a_check_reads_the_placement_after_it_has_locked_it(cluster: &Cluster) {
+    let (mut client, read) = (cluster.client("n1").await, "SELECT n FROM e WHERE k = 8");
+    assert_eq!(client.value(read).await, "4");
+    let serves = "SET session_replication_role = replica; UPDATE synapse.placement SET version = version + 1, \
+        serves = set_bit(serves, synapse.shard_of(8)";
+    let mut mover = Raw::connect(cluster.node("b1").postgres_port, &[("user", "postgres")]).await;
+    let gives = format!("BEGIN; LOCK synapse.placement; {serves}, 0); DELETE FROM e WHERE k = 8");
+    mover.value(&gives).await;
+    client.send(&format!("Q {read}")).await;
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event_type = 'Lock'";
+    cluster.until_value("b1", waiting, "1").await;
+    let takes = format!("{serves}, 1); INSERT INTO e VALUES (80, 8, 5)");
+    cluster.sql("n1", &takes).await;
+    mover.value("COMMIT").await;
+    has(&client.read("Z").await, "(5)");
 }
 
 /// It would read `main` as if that had all rows.

@@ -1,4 +1,4 @@
-GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions TO PUBLIC;
+GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions, synapse.placement TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text),
     synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard, synapse.may_write_key(bigint),
     synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,

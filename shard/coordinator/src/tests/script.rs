@@ -13,7 +13,8 @@ use synapse_shard_relay::{CommitId, Problem};
 use synapse_shard_sql::{Distribution, KeyType, Relation, Sharded, Tables};
 use synapse_shard_twophase::{ServerProcess, WriterRequest};
 
-use crate::{Counted, Host, Limits, Node, Plans, WriterAnswer, lock};
+use super::server::Link;
+use crate::{Connection, Counted, Host, Limits, Node, Plans, WriterAnswer, lock};
 
 #[derive(Clone, Default)]
 pub(super) struct World {
@@ -31,6 +32,18 @@ struct Script {
     alarm: Option<Duration>,
     /// The cell of the key 2, once that has moved.
     moved: Option<CellName>,
+    /// The connections that were given back.
+    idle: Vec<Link>,
+    cost: Cost,
+}
+
+/// What the cells have had to do.
+#[derive(Default)]
+pub(super) struct Cost {
+    /// One to each of three cells at once counts three times.
+    pub(super) round_trips: usize,
+    pub(super) statements: usize,
+    pub(super) parsed: usize,
 }
 
 impl World {
@@ -64,6 +77,26 @@ impl World {
 
     pub(super) fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut lock(&self.script).log)
+    }
+
+    pub(super) fn spend(&self, add: impl FnOnce(&mut Cost)) {
+        add(&mut lock(&self.script).cost);
+    }
+
+    pub(super) fn take_cost(&self) -> Cost {
+        std::mem::take(&mut lock(&self.script).cost)
+    }
+
+    pub(super) fn lend(&self, cell: CellName) -> Link {
+        let idle = lock(&self.script)
+            .idle
+            .extract_if(.., |link| link.node().cell == cell)
+            .next();
+        idle.unwrap_or_else(|| Link::open(self, cell))
+    }
+
+    pub(super) fn take_back(&self, link: Link) {
+        lock(&self.script).idle.push(link);
     }
 
     pub(super) fn move_two(&self, to: CellName) {

@@ -59,6 +59,8 @@ impl Link {
     pub(super) fn exchange(&mut self) -> Result<Vec<u8>, Lost> {
         let sent = self.backend.output().to_vec();
         self.backend.sent(sent.len());
+        self.world
+            .spend(|cost| cost.round_trips += usize::from(!sent.is_empty()));
         for message in Request::all(&sent) {
             self.take(message);
         }
@@ -84,6 +86,7 @@ impl Link {
             _ if self.is_skipping || self.is_lost => {}
             FromClient::Query => {
                 for sql in string(name).split(';').map(str::trim).filter(|sql| !sql.is_empty()) {
+                    self.world.spend(|cost| cost.parsed += 1);
                     self.run(
                         sql,
                         Some(if sql.contains(Guard::COLUMN) {
@@ -96,11 +99,15 @@ impl Link {
                 self.ready();
             }
             FromClient::Parse => {
+                self.world.spend(|cost| cost.parsed += 1);
                 self.texts.insert((b'S', name.to_vec()), string(text(rest).0));
                 self.answer(FromServer::ParseComplete, b"");
             }
             FromClient::Bind => {
-                let sql = self.texts[&(b'S', text(rest).0.to_vec())].clone();
+                let Some(sql) = self.texts.get(&(b'S', text(rest).0.to_vec())).cloned() else {
+                    self.ran.push("(no such statement)".to_owned());
+                    return self.fail("26000");
+                };
                 self.texts.insert((b'P', name.to_vec()), sql);
                 self.answer(FromServer::BindComplete, b"");
             }
@@ -118,7 +125,10 @@ impl Link {
                 }
             }
             FromClient::Execute => self.run(&self.texts[&(b'P', name.to_vec())].clone(), None),
-            FromClient::Close => self.answer(FromServer::CloseComplete, b""),
+            FromClient::Close => {
+                self.texts.remove(&(name[0], name[1..].to_vec()));
+                self.answer(FromServer::CloseComplete, b"");
+            }
             _ => {}
         }
     }
@@ -128,6 +138,7 @@ impl Link {
         if self.is_skipping || self.is_lost {
             return;
         }
+        self.world.spend(|cost| cost.statements += 1);
         let rule = self.world.take_rule(self.node.cell(), sql);
         self.ran
             .extend(brief(sql).map(|brief| rule.iter().fold(brief, |brief, rule| format!("{brief} <{rule}>"))));
@@ -163,6 +174,7 @@ impl Link {
         self.answer(FromServer::CommandComplete, (tag + "\0").as_bytes());
         match verb {
             "BEGIN" => self.status = b'T',
+            "DEALLOCATE" => self.texts.retain(|(kind, name), _| *kind == b'P' || name.is_empty()),
             "ROLLBACK" if sql.contains(" TO ") => self.status = b'T',
             "COMMIT" | "ROLLBACK" | "PREPARE" => (self.status, self.wrote) = (b'I', Wrote::Nothing),
             "INSERT" | "UPDATE" | "DELETE" => self.wrote = self.wrote.max(Wrote::Rows),
@@ -303,6 +315,7 @@ impl Connection for Link {
 
     fn give_back(self) {
         assert!(self.status == b'I' && !self.backend.is_busy(), "clean release");
+        self.world.clone().take_back(self);
     }
 }
 

@@ -11,7 +11,7 @@ use synapse_shard_classify::Cache;
 use synapse_shard_relay::wire::{Field, FromClient, FromServer, Response, put, text};
 use synapse_shard_relay::{Binding, Loss, Need, Pooling, Problem, Relay, Settings, Step, handover};
 
-use super::script::World;
+use super::script::{Cost, World};
 use super::server::Link;
 use crate::{Access, Cells, Connection, Coordinator, Dispatcher, Freshness, Host, Lost, Next, Node, Server};
 
@@ -64,6 +64,9 @@ impl Session {
                     self.play(&format!("client: {sql}"));
                 }
             }
+            Some(("cost of", queries)) => return self.cost_of("client", queries),
+            Some(("cost of bound", statements)) => return self.cost_of("client binds", statements),
+            None if event == "without a second cell" => self.forget_cells(),
             Some(("client", sql)) => put(&mut bytes, FromClient::Query, &[sql.as_bytes(), b"\0"]),
             Some(("client binds", sql)) => {
                 put(&mut bytes, FromClient::Parse, &[b"\0", sql.as_bytes(), &[0; 3]]);
@@ -85,6 +88,37 @@ impl Session {
         lines
     }
 
+    /// What statements cost on connections that have run them before.
+    fn cost_of(&mut self, sender: &str, statements: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        for _ in 0..2 {
+            self.client.world.take_cost();
+            lines = Vec::from_iter(
+                statements
+                    .split(" / ")
+                    .flat_map(|sql| self.play(&format!("{sender}: {sql}"))),
+            );
+        }
+        assert!(!lines.iter().any(|line| line.contains("Error")), "{lines:#?}");
+        let requests = lines.iter().filter(|line| line.starts_with("writer of")).count();
+        let Cost {
+            round_trips,
+            statements,
+            parsed,
+        } = self.client.world.take_cost();
+        vec![format!(
+            "round trips {round_trips}, statements {statements}, parsed {parsed}, requests to writers {requests}"
+        )]
+    }
+
+    fn forget_cells(&mut self) {
+        let mut catalog = (*self.client.world.catalog().1).clone();
+        catalog.tables = None;
+        self.cache
+            .follow(2, || (Arc::new(catalog), synapse_shard_classify::Freshness::Current));
+        (self.client.dispatcher, self.client.relay.with_commit) = Default::default();
+    }
+
     /// What is wrong at the end of a transcript.
     pub(super) fn leftovers(self) -> impl Iterator<Item = String> {
         let is_open = self.active.is_some() || self.coordinator.host().is_some();
@@ -104,11 +138,9 @@ impl Session {
             (client.dispatcher.need(&mut client.relay, &mut self.cache) == Need::Server).then_some(())?;
             assert!(world.block_on(self.coordinator.reserve(client)));
             let cell = client.dispatcher.cell(&mut client.relay, CellName::MAIN).unwrap();
-            let link = self.active.insert(
-                self.coordinator
-                    .take_reserved(cell)
-                    .unwrap_or_else(|| Link::open(&world, cell)),
-            );
+            let link = self
+                .active
+                .insert(self.coordinator.take_reserved(cell).unwrap_or_else(|| world.lend(cell)));
             handover::begin(&mut Binding {
                 relay: &mut client.relay,
                 backend: link.backend(),
@@ -118,6 +150,7 @@ impl Session {
         let server = Server {
             cell: link.node().cell(),
             checks_snapshots: true,
+            shows_placement: true,
         };
         let mut answers = Vec::new();
         loop {
@@ -224,7 +257,7 @@ impl Cells for Client {
     /// A rule for `Pool` can say that it `is full`, or `fails`.
     async fn borrow(&mut self, cell: CellName, _: Access, _: Freshness, _: Duration) -> Result<Link, Problem> {
         match self.world.take_rule(cell, "Pool").as_deref() {
-            None => Ok(Link::open(&self.world, cell)),
+            None => Ok(self.world.lend(cell)),
             Some("is full") => pending().await,
             Some(_) => Err(Problem::new("57P03", "no node could take the transaction")),
         }

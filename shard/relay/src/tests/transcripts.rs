@@ -66,7 +66,7 @@ impl Bench {
         }
         let mut lines = Vec::new();
         loop {
-            if self.backend.is_none() && self.relay.need(&mut self.cache, &mut Direct) == Need::Server {
+            if self.backend.is_none() && self.relay.need(&mut self.cache) == Need::Server {
                 self.backend = Some(Backend::default());
                 handover::begin(&mut self.binding().unwrap());
             }
