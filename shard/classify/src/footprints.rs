@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Seed, Shards, Tables};
+use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
@@ -25,6 +25,9 @@ pub struct Sources {
 struct Found {
     footprint: Footprint,
     key_types: u8,
+    /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
+    has_reference: bool,
+    seed: Seed,
 }
 
 impl Found {
@@ -43,6 +46,7 @@ impl Found {
         Found {
             footprint,
             key_types: 1 << key_type as u8,
+            ..Found::default()
         }
     }
 
@@ -50,7 +54,26 @@ impl Found {
         Found {
             footprint: self.footprint.and(other.footprint),
             key_types: self.key_types | other.key_types,
+            has_reference: self.has_reference || other.has_reference,
+            seed: self.seed.and(other.seed),
         }
+    }
+
+    /// Code that only uses the seed gets no footprint, which would say that it may read a table.
+    fn note(mut self, how: Use, name: String, tables: &mut Tables) {
+        let seed = std::mem::take(&mut self.seed);
+        let (footprints, seeds) = match how {
+            Use::Call => (&mut tables.calls, &mut tables.seeds.calls),
+            Use::Read => (&mut tables.reads, &mut tables.seeds.reads),
+            Use::Write => (&mut tables.writes, &mut tables.seeds.writes),
+            Use::Implicit => {
+                (tables.implicit, tables.seeds.implicit) = (self.footprint, seed);
+                return;
+            }
+            Use::Login => return,
+        };
+        footprints.extend((self != Found::default()).then(|| (name.clone(), self.footprint)));
+        seeds.extend((seed != Seed::default()).then_some((name, seed)));
     }
 }
 
@@ -109,27 +132,27 @@ impl Sources {
                 .map_or(0, |found| found.key_types);
             used & !Found::of_sharded(argument.key_type).key_types == 0
         });
-        for ((how, name), Found { footprint, .. }) in footprints {
-            match how {
-                Use::Call => drop(tables.calls.insert(name.to_owned(), footprint)),
-                Use::Read => drop(tables.reads.insert(name.to_owned(), footprint)),
-                Use::Write => drop(tables.writes.insert(name.to_owned(), footprint)),
-                Use::Implicit => tables.implicit = footprint,
-                Use::Login => {}
-            }
+        let owned = footprints
+            .into_iter()
+            .map(|((how, name), found)| (how, name.to_owned(), found));
+        for (how, name, found) in Vec::from_iter(owned) {
+            found.note(how, name, tables);
         }
     }
 }
 
-/// What code that no catalogue has, a `DO` block, does with the seed.
-pub(crate) fn seed_of(code: &Code, tables: &Tables) -> Seed {
+/// What a `DO` block does with the seed. No catalogue has its code.
+pub(crate) fn seed_of(code: &Code, seeds: &Seeds) -> Seed {
     let of_word = |(how, word): &(Use, String)| match how {
-        Use::Call => [Some(Footprint::of_built_in(word)), tables.calls.get(word).copied()],
-        Use::Write => [tables.reads.get(word).copied(), tables.writes.get(word).copied()],
-        Use::Read | Use::Implicit | Use::Login => [tables.reads.get(word).copied(), None],
+        Use::Call => [Some(seeds.of_call(word)), None],
+        Use::Write => [seeds.reads.get(word).copied(), seeds.writes.get(word).copied()],
+        Use::Read | Use::Implicit | Use::Login => [seeds.reads.get(word).copied(), None],
     };
-    let footprints = code.uses.iter().flat_map(of_word).flatten();
-    footprints.fold(Footprint::NONE, Footprint::and).seed
+    code.uses
+        .iter()
+        .flat_map(of_word)
+        .flatten()
+        .fold(seeds.implicit, Seed::and)
 }
 
 /// What a word of a source needs if it names a table.
@@ -140,10 +163,10 @@ fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
         for relation in relations {
             *found = found.and(match &relation.distribution {
                 Distribution::View => Found::default(),
-                Distribution::Reference => Found::at(Footprint {
+                Distribution::Reference => Found {
                     has_reference: true,
-                    ..Footprint::NONE
-                }),
+                    ..Found::default()
+                },
                 Distribution::Main => Found::at(Footprint::MAIN),
                 Distribution::Tenant => Found::of_sharded(KeyType::Text),
                 Distribution::Sharded(table) => Found::of_sharded(table.key_type),
@@ -169,10 +192,13 @@ fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
             true => Broadcast::Code,
             false => Broadcast::None,
         },
-        ..Footprint::NONE
+        has_transition_table: false,
     };
     let of_word = |(how, word): &(Use, String)| match how {
-        Use::Call => Found::at(Footprint::of_built_in(word)),
+        Use::Call => Found {
+            seed: Seed::of_built_in(word),
+            ..Found::at(Footprint::of_built_in(word))
+        },
         Use::Read | Use::Write | Use::Implicit | Use::Login => of_rows.get(word).copied().unwrap_or_default(),
     };
     code.uses.iter().map(of_word).fold(Found::at(own), Found::and)

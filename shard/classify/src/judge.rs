@@ -38,7 +38,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             freshness,
             verdict,
             code: Leaves::NOTHING,
-            seed: Seed::UNUSED,
+            seed: Seed::default(),
             nodes_left: NODES_PER_BYTE_MAX * (text.len() + 1),
         };
         let mut resets = Vec::new();
@@ -322,7 +322,7 @@ impl Judge<'_> {
         for source in block.args().iter().filter_map(|part| part.arg().as_str()) {
             let code = Code::scan(source);
             if let Some(tables) = &self.catalog.tables {
-                self.seed = self.seed.and(seed_of(&code, tables));
+                self.seed = self.seed.and(seed_of(&code, &tables.seeds));
             }
             let named = code
                 .uses

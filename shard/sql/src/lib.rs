@@ -46,7 +46,7 @@ pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
-pub use seed::Seed;
+pub use seed::{Seed, Seeds};
 pub use split::{InsertRows, RowSource, Split};
 pub use tables::{
     Argument, Distribution, Footprint, ForeignKey, KeyType, Relation, Sharded, Shards, Tables, UniqueKey,

@@ -11,7 +11,7 @@ use crate::restrictions::KeyRestrictions;
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
-use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Shards, Value};
+use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Seed, Shards, Value};
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -21,6 +21,7 @@ impl Router<'_> {
         let (mut open, mut named, mut locks) = (vec![root], Vec::new(), Vec::new());
         self.route.keys.extend_from_slice(&restrictions.keys);
         self.runs(crate::obstacle::IMPLICIT, self.tables.implicit);
+        self.uses_seed(self.tables.seeds.implicit);
         while let Some(node) = open.pop() {
             match node {
                 Node::RangeVar(relation) if !restrictions.queries.contains(&ptr::from_ref(relation)) => {
@@ -84,7 +85,7 @@ impl Router<'_> {
             // `t.f` and `(value).f` can mean `f(t)`.
             Node::ColumnRef(column) => self.may_call(column.fields().iter().skip(1)),
             Node::A_Indirection(value) => self.may_call(value.indirection().iter()),
-            Node::TypeName(name) => self.runs_code_of(&self.tables.reads, type_name(name)),
+            Node::TypeName(name) => self.runs_code_of(&self.tables.reads, &self.tables.seeds.reads, type_name(name)),
             Node::JsonFuncExpr(_) => self.may_be_own(&["json_value", "json_query", "json_exists"]),
             Node::JsonScalarExpr(_) => self.may_be_own(&["json_scalar"]),
             Node::JsonSerializeExpr(_) => self.may_be_own(&["json_serialize"]),
@@ -109,7 +110,7 @@ impl Router<'_> {
                 self.needs_all(Some(Obstacle::Ambiguous(name.to_owned())));
             }
         }
-        self.runs_code_of(&self.tables.reads, Some(name));
+        self.runs_code_of(&self.tables.reads, &self.tables.seeds.reads, Some(name));
     }
 
     fn uses_tenant(&mut self, relation: &RangeVar) {
@@ -131,7 +132,8 @@ impl Router<'_> {
     }
 
     pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>) {
-        self.runs_code_of(&self.tables.writes, relation.and_then(RangeVar::relname));
+        let name = relation.and_then(RangeVar::relname);
+        self.runs_code_of(&self.tables.writes, &self.tables.seeds.writes, name);
     }
 
     /// The grammar has key words that are names of functions for an older server. No plan would see these calls.
@@ -149,7 +151,7 @@ impl Router<'_> {
     fn may_call<'n>(&mut self, fields: impl Iterator<Item = Node<'n>>) {
         for field in fields {
             let name = field.as_str().filter(|name| self.tables.row_functions.contains(*name));
-            self.runs_code_of(&self.tables.calls, name);
+            self.runs_code_of(&self.tables.calls, &self.tables.seeds.calls, name);
         }
     }
 
@@ -157,6 +159,7 @@ impl Router<'_> {
         let (name, tables) = (function_name(call), self.tables);
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
+        self.uses_seed(tables.seeds.of_call(name));
         self.route.tenants.has_others |= tables.arguments.contains_key(name);
         if let Some(argument) = tables.arguments.get(name) {
             let value = call.args().iter().enumerate().find_map(|(at, value)| match value {
@@ -177,10 +180,20 @@ impl Router<'_> {
         self.runs(name, footprint);
     }
 
-    fn runs_code_of(&mut self, footprints: &HashMap<String, Footprint>, name: Option<&str>) {
+    fn runs_code_of(
+        &mut self,
+        footprints: &HashMap<String, Footprint>,
+        seeds: &HashMap<String, Seed>,
+        name: Option<&str>,
+    ) {
+        self.uses_seed(name.and_then(|name| seeds.get(name)).copied().unwrap_or_default());
         if let Some((name, footprint)) = name.and_then(|name| footprints.get_key_value(name)) {
             self.runs(name, *footprint);
         }
+    }
+
+    fn uses_seed(&mut self, seed: Seed) {
+        self.route.seed = self.route.seed.and(seed);
     }
 
     fn runs(&mut self, name: &str, footprint: Footprint) {
@@ -188,7 +201,6 @@ impl Router<'_> {
             self.needs_main(name);
         }
         self.route.broadcast = self.route.broadcast.max(footprint.broadcast);
-        self.route.seed = self.route.seed.and(footprint.seed);
         if footprint.has_transition_table && self.route.indivisible.is_none() {
             self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
         }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Serialize};
 
-use crate::{Broadcast, Seed};
+use crate::{Broadcast, Seeds};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -37,7 +37,7 @@ const OF_MAIN: [&str; 7] = [
     "lowrite",
 ];
 
-/// Relations and code by their bare names.
+/// Relations and code by their bare names. Nodes send this to endpoints of other versions, so it grows only at its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tables {
     /// All but PostgreSQL's own, and temporary tables.
@@ -46,7 +46,7 @@ pub struct Tables {
     pub reads: HashMap<String, Footprint>,
     /// The footprint of the code that a write of a relation runs.
     pub writes: HashMap<String, Footprint>,
-    /// The footprints of functions. Each that may read a table, or use the seed, is here.
+    /// The footprints of functions. Each that may read a table is here.
     pub calls: HashMap<String, Footprint>,
     /// The footprint of all operators and casts, which any query may have.
     pub implicit: Footprint,
@@ -56,6 +56,9 @@ pub struct Tables {
     pub arguments: HashMap<String, Argument>,
     /// Whether the application has its own `=` for a type of shard keys. No equality proves anything then.
     pub has_own_equality: bool,
+    /// The code that sets the seed of `random()`, or follows it.
+    #[serde(deserialize_with = "Seeds::if_sent")]
+    pub seeds: Seeds,
 }
 
 /// One meaning of a name.
@@ -159,12 +162,6 @@ pub struct Footprint {
     pub broadcast: Broadcast,
     /// Whether the code is a trigger that gets all rows of its statement at once.
     pub has_transition_table: bool,
-    /// Whether the code may read a reference table. Any cell suits it then.
-    #[serde(default)]
-    pub has_reference: bool,
-    /// What the code does with the seed of its session.
-    #[serde(default)]
-    pub seed: Seed,
 }
 
 /// Which rows of sharded tables code uses.
@@ -180,30 +177,26 @@ pub enum Shards {
 }
 
 impl Footprint {
-    /// Code that can run in any cell.
-    pub const NONE: Footprint = Footprint {
-        main: false,
-        shards: Shards::None,
-        broadcast: Broadcast::None,
-        has_transition_table: false,
-        has_reference: false,
-        seed: Seed::UNUSED,
-    };
     /// Code that uses an unsharded table, or the state of one server.
     pub const MAIN: Footprint = Footprint {
         main: true,
-        ..Footprint::NONE
+        shards: Shards::None,
+        broadcast: Broadcast::None,
+        has_transition_table: false,
     };
     /// Code that may write a reference table, or change the schema.
     pub const BROADCASTS: Footprint = Footprint {
+        main: false,
+        shards: Shards::None,
         broadcast: Broadcast::Code,
-        ..Footprint::NONE
+        has_transition_table: false,
     };
     /// Code that may do anything.
     pub const EVERYWHERE: Footprint = Footprint {
         main: true,
         shards: Shards::All,
-        ..Footprint::BROADCASTS
+        broadcast: Broadcast::Code,
+        has_transition_table: false,
     };
 
     /// The footprint of code that runs both.
@@ -214,8 +207,6 @@ impl Footprint {
             shards: self.shards.max(other.shards),
             broadcast: self.broadcast.max(other.broadcast),
             has_transition_table: self.has_transition_table || other.has_transition_table,
-            has_reference: self.has_reference || other.has_reference,
-            seed: self.seed.and(other.seed),
         }
     }
 
@@ -230,10 +221,7 @@ impl Footprint {
                 broadcast: Broadcast::Schema,
                 ..Footprint::MAIN
             },
-            (false, false) => Footprint {
-                seed: Seed::of_built_in(name),
-                ..Footprint::NONE
-            },
+            (false, false) => Footprint::default(),
         }
     }
 }
@@ -255,21 +243,6 @@ pub(crate) enum Resolved<'a> {
 }
 
 impl Tables {
-    /// Whether a function of this name may read a table.
-    #[must_use]
-    pub fn may_read(&self, function: &str) -> bool {
-        // A daemon of 0.2.0 gives a reader of reference tables an empty footprint.
-        self.calls.get(function).is_some_and(|&found| {
-            let seed = found.seed;
-            seed == Seed::UNUSED
-                || found
-                    != Footprint {
-                        seed,
-                        ..Footprint::NONE
-                    }
-        })
-    }
-
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {
         let all = self.relations.get(name).into_iter().flatten();
         all.filter(|relation| schema.is_none_or(|schema| schema == relation.schema))

@@ -120,13 +120,21 @@ fn place_temporary(tables: &mut Tables, mut sources: Sources, temporary: &[Row])
     sources.note_footprints(&mut all);
     for row in temporary {
         let name: &str = row.try_get("name")?;
-        let (kept, found) = match reach::way(row.try_get("how")?) {
-            Use::Call => (&mut tables.calls, &mut all.calls),
-            Use::Read => (&mut tables.reads, &mut all.reads),
-            Use::Write => (&mut tables.writes, &mut all.writes),
-            Use::Implicit | Use::Login => continue,
-        };
-        kept.extend(found.remove_entry(name));
+        match reach::way(row.try_get("how")?) {
+            Use::Call => {
+                tables.calls.extend(all.calls.remove_entry(name));
+                tables.seeds.calls.extend(all.seeds.calls.remove_entry(name));
+            }
+            Use::Read => {
+                tables.reads.extend(all.reads.remove_entry(name));
+                tables.seeds.reads.extend(all.seeds.reads.remove_entry(name));
+            }
+            Use::Write => {
+                tables.writes.extend(all.writes.remove_entry(name));
+                tables.seeds.writes.extend(all.seeds.writes.remove_entry(name));
+            }
+            Use::Implicit | Use::Login => {}
+        }
     }
     tables.arguments.retain(|name, _| {
         let is_temporary = |row: &Row| row.try_get("name").is_ok_and(|found: &str| found == name);

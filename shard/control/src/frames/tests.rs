@@ -24,3 +24,13 @@ fn a_catalogue_of_the_released_version_is_read_and_its_form_still_comes_first() 
         [&released[..], &[0, 0]].concat()
     );
 }
+
+#[test]
+fn the_tables_of_the_released_version_are_read_and_their_form_still_comes_first() {
+    // An empty catalogue, with tables in which `f` needs all shards, and operators need `main`.
+    let released = b"\0\0\0\0\x01\0\0\0\x01\x01f\0\x02\0\0\x01\0\0\0\0\0\0";
+    let catalog: synapse_shard_classify::Catalog = postcard::from_bytes(released).unwrap();
+    let tables = catalog.tables.as_ref().unwrap();
+    assert!(tables.calls.contains_key("f") && tables.implicit.main);
+    assert!(postcard::to_stdvec(&catalog).unwrap().starts_with(released));
+}

@@ -51,7 +51,8 @@ pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Sit
 /// A function in this piece that reads tables by the snapshot of its statement. A volatile one takes its own on one server too.
 fn reader_in(planner: &Planner<'_, '_>, piece: &Sql) -> Result<Option<String>> {
     let has_read = planner.fragments.iter().any(|fragment| fragment.site != Site::Session);
-    let reads = |call: &&FuncCall| planner.placer.tables.may_read(function_name(call)) && !planner.is_volatile(call);
+    let reads =
+        |call: &&FuncCall| planner.placer.tables.calls.contains_key(function_name(call)) && !planner.is_volatile(call);
     for name in calls(planner.model[STATEMENT].node).filter(reads).map(function_name) {
         let is_wanted = |node: Node<'_>| matches!(node, Node::FuncCall(call) if function_name(call) == name);
         if planner.settings.reading != Reading::Isolated && has_read && has_node(piece, is_wanted)? {

@@ -85,7 +85,7 @@ impl Router<'_> {
             Node::CopyStmt(copy) => copy.where_clause(),
             _ => statement,
         };
-        let may_read = |name| self.tables.arguments.contains_key(name) || self.tables.may_read(name);
+        let may_read = |name| self.tables.arguments.contains_key(name) || self.tables.calls.contains_key(name);
         nodes(root, |_| true).all(|node| match node {
             Node::SubLink(_) => false,
             Node::FuncCall(call) if function_name(call) == "statement_timestamp" => false,
