@@ -78,8 +78,7 @@ impl Router<'_> {
         keys.filter(|_| has_only_rows(select)).map(RowSource::Values)
     }
 
-    /// Whether no value comes from a query, or from a function that needs a certain shard. Only a plan can
-    /// give all cells one `statement_timestamp()`.
+    /// Whether no value comes from a query, or from a function that needs a certain shard.
     fn reads_nothing(&self, statement: Node<'_>) -> bool {
         let root = match statement {
             Node::CopyStmt(copy) => copy.where_clause(),
@@ -88,7 +87,6 @@ impl Router<'_> {
         let may_read = |name| self.tables.arguments.contains_key(name) || self.tables.calls.contains_key(name);
         nodes(root, |_| true).all(|node| match node {
             Node::SubLink(_) => false,
-            Node::FuncCall(call) if function_name(call) == "statement_timestamp" => false,
             Node::FuncCall(call) => !may_read(function_name(call)),
             _ => true,
         })
