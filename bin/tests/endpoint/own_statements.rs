@@ -70,7 +70,8 @@ async fn no_client_drops_them_for_good(cluster: &Cluster, one: &mut Raw, other: 
 }
 
 async fn a_lone_begin_holds_no_connection(one: &mut Raw, other: &mut Raw) {
-    one.run("Pb BEGIN ISOLATION LEVEL REPEATABLE READ|S").await;
+    one.run("Pb BEGIN ISOLATION LEVEL REPEATABLE READ|Bb|E|S|Q ROLLBACK")
+        .await;
     for (begin, answers, level) in [
         ("Q begin;", "BEGIN ZT", "read committed"),
         (

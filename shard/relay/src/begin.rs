@@ -95,7 +95,12 @@ pub(crate) fn defer(relay: &mut Relay, cache: &mut Cache) -> Option<()> {
     let sql = match form {
         Form::Query(sql) => sql,
         Form::Parse(definition) => definition.strip_suffix(&[0; 3])?,
-        Form::Bind(name) => relay.names.peek(name)?.statement.definition.strip_suffix(&[0; 3])?,
+        // In its first transaction pgbench waits for each `Parse`, in a thread whose other clients may hold the whole pool.
+        // So it has to get its connection with that `BEGIN`.
+        Form::Bind(name) => {
+            let named = relay.names.peek(name).filter(|named| named.was_bound)?;
+            named.statement.definition.strip_suffix(&[0; 3])?
+        }
     };
     let (tag, deferred) = begin_in(relay, sql, cache)?;
     match form {

@@ -34,6 +34,8 @@ pub struct Named {
     pub shape: Shape,
     /// Whether the client has asked for the description. It then decodes rows by what it was told.
     pub(crate) described: bool,
+    /// Whether a server has got a `Bind` of it.
+    pub(crate) was_bound: bool,
     /// Unless it is 0, no other `Parse` has this number, and so none shares the statement.
     pub(crate) own: u128,
 }
@@ -46,6 +48,7 @@ impl Named {
             statement,
             shape: Arc::default(),
             described: false,
+            was_bound: false,
             own: 0,
         }
     }

@@ -348,6 +348,9 @@ impl Binding<'_> {
             Answer::Passed,
         );
         self.name_portal(portal, verdict);
+        if let Some(named) = self.relay.names.get(name) {
+            named.was_bound = true;
+        }
         Ok(())
     }
 

@@ -93,6 +93,7 @@ pub(crate) fn parse(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], c
             statement,
             shape,
             described: false,
+            was_bound: false,
             own,
         }),
     );
