@@ -80,9 +80,12 @@ impl Raw {
                 "P" => format!("{name}\0{rest}\0\0\0"),
                 "B" if rest.is_empty() => format!("\0{name}\0\0\0\0\0\0\0"),
                 "B" if rest == "NULL" => format!("\0{name}\0\0\0\0\x01\\xff\\xff\\xff\\xff\0\0"),
+                // A value in quotes goes as text.
                 "B" => {
-                    let length = char::from(u8::try_from(bytes(rest).len()).unwrap());
-                    format!("\0{name}\0\0\x01\0\x01\0\x01\0\0\0{length}{rest}\0\0")
+                    let text = rest.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+                    let (format, value) = text.map_or(('\x01', rest), |text| ('\0', text));
+                    let length = char::from(u8::try_from(bytes(value).len()).unwrap());
+                    format!("\0{name}\0\0\x01\0{format}\0\x01\0\0\0{length}{value}\0\0")
                 }
                 "D" | "C" => format!("{name}\0"),
                 "E" => format!("\0\0\0\0{}", char::from(name.parse::<u8>().unwrap_or(0))),

@@ -13,10 +13,10 @@ use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 use synapse_shard_map::{Found, Needs, Shard, ShardSet};
 use synapse_shard_relay::wire::{FromServer, Response, formats, numbers, text, values};
 use synapse_shard_relay::{
-    Arguments, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
+    Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Route, RowSource, Split, with_one_clock};
+use synapse_shard_sql::{Moments, Route, RowSource, Split, with_one_clock};
 
 use crate::checks::Check;
 use crate::decide::{Held, values_of};
@@ -59,6 +59,8 @@ enum SplitStep {
     Bound,
     Described,
     Computed,
+    /// The cells will read the same times.
+    Timed,
     Divided,
     Answered,
 }
@@ -131,16 +133,27 @@ impl Splitting {
 
     /// A fragment lacks some parameters, so their types are given.
     fn arguments<'a>(&'a self, sql: &'a [u8]) -> Arguments<'a> {
-        let described = self.shape.get().map(|shape| shape.parameters.to_vec());
-        let types = described.unwrap_or_else(|| self.declared.clone());
         Arguments {
             sql,
-            types,
+            types: self.types().to_vec(),
             bound: &self.bound,
         }
     }
 
-    /// Takes a row of the query for keys, or an answer to a fragment.
+    fn types(&self) -> &[u32] {
+        self.shape.get().map_or(&self.declared, |shape| &shape.parameters)
+    }
+
+    fn moments(&self) -> Option<Moments<'_>> {
+        let given = Vec::from_iter(values(formats(&self.bound)?.1));
+        Moments::of(&self.sql, self.types(), &given)
+    }
+
+    fn shards(&self) -> ShardSet {
+        self.keys.iter().filter_map(|(shard, _)| *shard).collect()
+    }
+
+    /// Takes a row of the query for keys or for times, or an answer to a fragment.
     pub(crate) fn hear(&mut self, message: Response<'_>, relay: &Relay) {
         match (
             message.tag,
@@ -156,6 +169,13 @@ impl Splitting {
                     Some(b"key") => LastDraw::Key,
                     _ => LastDraw::Both,
                 };
+            }
+            (FromServer::DataRow, None) if self.step == SplitStep::Timed => {
+                if let Some(moments) = self.moments()
+                    && let [transaction, statement, are_times] = Vec::from_iter(values(message.body).flatten())[..]
+                {
+                    self.sql = moments.fixed(transaction, statement, are_times).into();
+                }
             }
             _ if self.step != SplitStep::Divided => {}
             (FromServer::DataRow, None) => {
@@ -185,6 +205,9 @@ impl Splitting {
             self.read_keys(turn)?;
         }
         if self.step == SplitStep::Computed {
+            self.ask_for_times(turn)?;
+        }
+        if self.step == SplitStep::Timed {
             let Some(mut fragments) = self.divide(turn) else {
                 return turn.binding.refuse_statement(cannot_divide());
             };
@@ -259,12 +282,22 @@ impl Splitting {
         turn.binding.drain()
     }
 
+    /// The server in use gives its times, if the cells would each put in their own.
+    fn ask_for_times(&mut self, turn: &mut Turn<'_>) -> Sent {
+        self.step = SplitStep::Timed;
+        let is_elsewhere = |shards: &ShardSet| cell_of(turn, *shards) != Some(turn.cell());
+        if by_cells(turn, self.shards()).iter().any(is_elsewhere)
+            && let Some([sql, types]) = self.moments().map(|moments| moments.question())
+        {
+            let question = Bound::of("SELECT * FROM synapse.moments($1, $2)", &[&sql, &types]);
+            turn.binding.run_instead(&question.arguments(), Columns::Hidden);
+        }
+        turn.binding.drain()
+    }
+
     /// The cell in use comes first. It also gets the rows without a key, and refuses them.
     fn divide(&self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
-        let (split, all) = (
-            self.split(),
-            ShardSet::from_iter(self.keys.iter().filter_map(|(shard, _)| *shard)),
-        );
+        let (split, all) = (self.split(), self.shards());
         let (rows, mut cells) = (split.rows(&self.sql), by_cells(turn, all));
         cells.resize(cells.len().max(1), ShardSet::EMPTY);
         let fragment = |(at, shards): (usize, ShardSet)| {
@@ -286,7 +319,7 @@ impl Splitting {
                 rows: numbers,
                 returned: Vec::new(),
                 shards,
-                sql: with_one_clock(sql),
+                sql: with_one_clock(&sql),
             })
         };
         cells.into_iter().enumerate().map(fragment).collect()
@@ -346,7 +379,9 @@ pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64
     let sent = match splitting.step {
         _ if is_copy => copy::step(turn, &splitting),
         SplitStep::Answered => Ok(()),
-        SplitStep::Bound | SplitStep::Described | SplitStep::Computed | SplitStep::Divided => splitting.insert(turn),
+        SplitStep::Bound | SplitStep::Described | SplitStep::Computed | SplitStep::Timed | SplitStep::Divided => {
+            splitting.insert(turn)
+        }
     };
     // After a start over there is no exchange.
     if sent.is_err() && turn.exchange().phase != Phase::None {

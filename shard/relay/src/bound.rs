@@ -5,6 +5,8 @@ use crate::requests::NO_ARGUMENTS;
 use crate::wire::{formats, numbers, text, values};
 
 const INTEGERS: [u32; 3] = [21, 23, 20];
+/// `date`, `time`, `timestamp`, `timestamptz` and `timetz`.
+const TIMES: [u32; 5] = [1082, 1083, 1114, 1184, 1266];
 
 /// A statement with the values of its parameters.
 #[derive(Clone, Debug, Default)]
@@ -103,6 +105,15 @@ impl Bound {
             (Some(value), _) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?,
         };
         u64::try_from(number).ok()
+    }
+
+    /// Whether a parameter is a time with the value `now`.
+    #[must_use]
+    pub fn has_now(&self) -> bool {
+        let given = formats(&self.rest).into_iter().flat_map(|(_, rest)| values(rest));
+        given.zip(&self.types).any(|(value, of_type)| {
+            TIMES.contains(of_type) && value.is_some_and(|value| value.trim_ascii().eq_ignore_ascii_case(b"now"))
+        })
     }
 
     /// The statement's text, types and values.

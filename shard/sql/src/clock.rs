@@ -1,6 +1,10 @@
 //! Gives the cells of a divided `INSERT` one `now()`.
 
+mod moments;
+
 use std::ops::Range;
+
+pub use moments::Moments;
 
 use crate::tokens;
 
@@ -18,18 +22,24 @@ const BEFORE_VALUE: &str = "all and asymmetric between both by case distinct els
 
 /// The text with the clock of the transaction's first cell, which each further one has begun later than.
 #[must_use]
-pub fn with_one_clock(sql: Vec<u8>) -> Vec<u8> {
-    let all = tokens(&sql).unwrap_or_default();
-    let (words, mut edited, mut done) = (Words { sql: &sql, all: &all }, Vec::new(), 0);
-    for (replaced, call) in (1..all.len()).filter_map(|at| words.call(at).or_else(|| words.keyword(at))) {
-        edited.extend([&sql[done..all[replaced.start].start], call.as_bytes()].concat());
-        done = all[replaced.end - 1].end;
+pub fn with_one_clock(sql: &[u8]) -> Vec<u8> {
+    let all = tokens(sql).unwrap_or_default();
+    let words = Words { sql, all: &all };
+    let calls = (1..all.len()).filter_map(|at| words.call(at).or_else(|| words.keyword(at)));
+    let in_bytes = |at: Range<usize>| all[at.start].start..all[at.end - 1].end;
+    replaced(sql, calls.map(|(at, call)| (in_bytes(at), call.into_bytes())))
+}
+
+/// The text with other bytes in these places, which come in their order.
+fn replaced(text: &[u8], places: impl Iterator<Item = (Range<usize>, Vec<u8>)>) -> Vec<u8> {
+    let (mut edited, mut done) = (Vec::with_capacity(text.len()), 0);
+    for (at, bytes) in places {
+        edited.extend_from_slice(&text[done..at.start]);
+        edited.extend(bytes);
+        done = at.end;
     }
-    if done == 0 {
-        sql
-    } else {
-        [&edited, &sql[done..]].concat()
-    }
+    edited.extend_from_slice(&text[done..]);
+    edited
 }
 
 /// The tokens of a text. Its methods return the tokens to replace, and with what.
@@ -55,24 +65,29 @@ impl Words<'_> {
         self.is(at, name) || quoted == Some(name.as_bytes())
     }
 
-    fn call(&self, at: usize) -> Option<(Range<usize>, String)> {
-        let name = ["now", "transaction_timestamp"]
-            .into_iter()
-            .find(|name| self.is_name(at, name))?;
+    /// The tokens of the name, if this is a call of that function of PostgreSQL without arguments.
+    fn call_of(&self, at: usize, name: &str) -> Option<Range<usize>> {
         let start = match self.is(at - 1, ".") {
             true => at.checked_sub(2).filter(|schema| self.is_name(*schema, "pg_catalog"))?,
             false => at,
         };
-        (self.is(at + 1, "(") && self.is(at + 2, ")")).then(|| (start..at + 1, format!(" synapse.{name}")))
+        (self.is_name(at, name) && self.is(at + 1, "(") && self.is(at + 2, ")")).then_some(start..at + 1)
+    }
+
+    /// Whether a value can begin here.
+    fn is_value(&self, at: usize) -> bool {
+        let is_sign = |byte| b"([,+-*/<>=~!@#%^&|`?:".contains(byte);
+        self.word(at - 1).iter().all(is_sign) || BEFORE_VALUE.split(' ').any(|word| self.is(at - 1, word))
+    }
+
+    fn call(&self, at: usize) -> Option<(Range<usize>, String)> {
+        let call = |name| Some((self.call_of(at, name)?, format!(" synapse.{name}")));
+        ["now", "transaction_timestamp"].into_iter().find_map(call)
     }
 
     fn keyword(&self, at: usize) -> Option<(Range<usize>, String)> {
         let (name, of_type) = KEYWORDS.into_iter().find(|(name, _)| self.is(at, name))?;
-        let follows_sign = self
-            .word(at - 1)
-            .iter()
-            .all(|byte| b"([,+-*/<>=~!@#%^&|`?:".contains(byte));
-        let is_value = follows_sign || BEFORE_VALUE.split(' ').any(|word| self.is(at - 1, word));
+        let is_value = self.is_value(at);
         is_value.then(|| match self.is(at + 1, "(") && self.is(at + 3, ")") {
             true => {
                 let digits = String::from_utf8_lossy(self.word(at + 2));

@@ -38,7 +38,7 @@ pub mod tree;
 mod upsert;
 
 pub use broadcast::Broadcast;
-pub use clock::with_one_clock;
+pub use clock::{Moments, with_one_clock};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use keys::{Key, Origin, Text, Value};
 pub use lexer::{Token, TokenKind, tokens};

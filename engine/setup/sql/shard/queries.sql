@@ -173,6 +173,45 @@ BEGIN
     END LOOP;
 END $$;
 
+-- What a divided INSERT gets in place of 'now' and statement_timestamp(). p_statement has a parameter for each such
+-- word, and p_types is 0 where a type is unknown. are_times has a 1 for each parameter that takes a time.
+CREATE OR REPLACE FUNCTION synapse.moments(p_statement text, p_types oid[],
+                                           OUT of_transaction text, OUT of_statement text, OUT are_times text)
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_form  CONSTANT text := 'YYYY-MM-DD HH24:MI:SS.USOF';
+    v_types text := (SELECT pg_catalog.string_agg(coalesce(nullif(type, 0::oid)::regtype, 'unknown')::text, ', '
+                                                  ORDER BY at)
+                       FROM pg_catalog.unnest(p_types) WITH ORDINALITY AS given (type, at));
+BEGIN
+    of_transaction := pg_catalog.to_char(synapse.now(), v_form);
+    of_statement := pg_catalog.to_char(pg_catalog.statement_timestamp(), v_form);
+    are_times := '';
+    IF v_types IS NULL THEN
+        RETURN;
+    END IF;
+    -- A cancel can leave it behind.
+    IF EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE name OPERATOR(pg_catalog.=) 'synapse_moments') THEN
+        EXECUTE 'DEALLOCATE synapse_moments';
+    END IF;
+    EXECUTE pg_catalog.format('PREPARE synapse_moments (%s) AS %s', v_types, p_statement);
+    SELECT pg_catalog.string_agg((coalesce(e.typcategory, t.typcategory)
+                                  OPERATOR(pg_catalog.=) ANY (ARRAY['D', 'R']::"char"[]))::integer::text, ''
+                                 ORDER BY at)
+      INTO are_times
+      FROM pg_catalog.pg_prepared_statements
+     CROSS JOIN pg_catalog.unnest(parameter_types) WITH ORDINALITY AS found (type, at)
+      JOIN pg_catalog.pg_type t ON t.oid OPERATOR(pg_catalog.=) type::oid
+      LEFT JOIN pg_catalog.pg_type e ON e.oid OPERATOR(pg_catalog.=) t.typelem
+     WHERE name OPERATOR(pg_catalog.=) 'synapse_moments';
+    EXECUTE 'DEALLOCATE synapse_moments';
+EXCEPTION WHEN syntax_error_or_access_rule_violation THEN
+    RAISE feature_not_supported USING
+        MESSAGE = 'the INSERT has rows of several cells, and a ''now'' that may be a time or a text',
+        DETAIL = SQLERRM, HINT = 'Write now(), or cast the word to its type.';
+END $$;
+
 -- to_regclass would ask for a right on the schema.
 CREATE OR REPLACE FUNCTION synapse.relation_named(p_schema name, p_name name) RETURNS regclass
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp

@@ -197,6 +197,9 @@ fn hear_description(
             code,
             format!("the statement needs {count} parameters, and has got others"),
         )));
+    } else if query.bound.has_now() {
+        let what = "a parameter is the time 'now', which differs from cell to cell";
+        return Err(refused(what, "Write now(), or send the time itself."));
     }
     Ok((rows.tag == FromServer::RowDescription).then(|| relay.describe_to_client(rows)))
 }

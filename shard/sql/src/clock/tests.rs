@@ -1,7 +1,7 @@
-use super::with_one_clock;
+use super::{Moments, with_one_clock};
 
 fn rewritten(value: &str) -> String {
-    let text = with_one_clock(format!("VALUES ({value})").into_bytes());
+    let text = with_one_clock(format!("VALUES ({value})").as_bytes());
     String::from_utf8(text).unwrap()["VALUES (".len()..]
         .trim_start()
         .to_owned()
@@ -44,5 +44,57 @@ fn names_and_texts_that_look_alike_stay() {
         "\"localtime\"",
     ] {
         assert_eq!(rewritten(value), format!("{value})"));
+    }
+}
+
+/// The question and the fixed text, if each parameter that is asked for turns out to be a time.
+fn moments(values: &str, parameter: &str) -> Option<[String; 3]> {
+    let sql = format!("VALUES ({values})");
+    let moments = Moments::of(sql.as_bytes(), &[25], &[Some(parameter.as_bytes())])?;
+    let [question, types] = moments.question();
+    let all = [question, types, moments.fixed(b"T", b"S", b"0111")];
+    Some(all.map(|text| String::from_utf8(text).unwrap().replace("VALUES ", "")))
+}
+
+#[test]
+fn a_server_is_asked_for_the_type_of_each_now_that_has_none() {
+    let statement = "((SELECT 'S'::pg_catalog.timestamptz AS statement_timestamp))";
+    for (values, wanted) in [
+        (
+            "'now', E' NOW '::date",
+            ["( $2 ,  $3 ::date)", "{25,0,0}", "('T', E'T'::date)"],
+        ),
+        ("$$[now,)$$", ["( $2 )", "{25,0}", "($$[T,)$$)"]),
+        (
+            "$1, $1::date",
+            ["( $2 ,  $3 ::date)", "{25,25,0}", "( 'T' ,  'T' ::date)"],
+        ),
+        ("time(3) 'now'", ["(time(3) 'now')", "{25}", "(time(3) 'T')"]),
+        (
+            "time with time zone 'now'",
+            ["(time with time zone 'now')", "{25}", "(time with time zone 'T')"],
+        ),
+        (
+            "pg_catalog.statement_timestamp()",
+            ["(pg_catalog.statement_timestamp())", "{25}", statement],
+        ),
+    ] {
+        assert_eq!(moments(values, "now").unwrap(), wanted);
+    }
+}
+
+#[test]
+fn a_statement_without_a_moment_needs_no_question() {
+    for values in [
+        "now()",
+        "'not now'",
+        "'now''s'",
+        "'it''now'",
+        "text 'now'",
+        "\"now\"",
+        "$1",
+        "$2",
+    ] {
+        assert_eq!(moments(values, "now or never"), None, "{values}");
     }
 }
