@@ -9,6 +9,11 @@ use crate::has;
 
 const READ: &str = "SELECT synapse.enter('{}')";
 const STAGE: &str = "SELECT stage FROM synapse.present_placement";
+/// No client writes this table.
+const GATES: [&str; 2] = [
+    "CREATE TABLE gates (k int PRIMARY KEY); SELECT synapse.shard_table('gates', 'k')",
+    "INSERT INTO gates SELECT generate_series(1, 1000)",
+];
 
 /// Where a move is held while a writer is killed.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +28,8 @@ pub(super) enum Step {
 }
 
 /// Holds a move from `source` to `target`, which are the writers, and has rows of `table`. It goes on when the sessions are dropped.
+///
+/// Nothing else may write that table in the target. It would wait for the lock, and the move for it, before the copy has begun.
 pub(super) async fn hold(
     cluster: &Cluster,
     step: Step,
@@ -78,6 +85,10 @@ async fn until_movable(cluster: &Cluster, node: &str, shards: &str) {
 async fn lose_writers(loses_source: bool) {
     let mut cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
     let mut shop = Shop::open(&cluster, [&MAIN, &B]).await;
+    let mut client = cluster.client("n1").await;
+    for sql in GATES {
+        client.value(sql).await;
+    }
     for (step, shards, outcome) in [
         (Step::Begin, "1-64", "was undone"),
         (Step::Copy, "1-64", "was undone"),
@@ -90,7 +101,7 @@ async fn lose_writers(loses_source: bool) {
         until_movable(&cluster, asked, shards).await;
         let mut moving = None;
         let begin = async || moving = Some(tokio::spawn(cluster.shard_move(asked, shards, "b")));
-        let holders = hold(&cluster, step, [&writers[0], &writers[1], "customers"], begin).await;
+        let holders = hold(&cluster, step, [&writers[0], &writers[1], "gates"], begin).await;
         cluster.kill(lost, What::Both).await;
         drop(holders);
         cluster
