@@ -4,6 +4,7 @@ mod answers;
 pub(crate) mod audit;
 mod control;
 mod report;
+mod tunnels;
 
 use std::collections::HashMap;
 use std::io;
@@ -20,6 +21,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::timeout;
 
 use crate::catalog::CatalogReader;
+use crate::endpoints::tunnels::TunnelThread;
 use crate::host::FailoverHost;
 
 /// An endpoint that is further behind misses signals.
@@ -33,6 +35,7 @@ pub struct Endpoints {
     catalog: CatalogReader,
     signals: broadcast::Sender<Signal>,
     runtime: tokio::runtime::Handle,
+    tunnels: TunnelThread,
     /// Each is dropped when the control connection with that number ends.
     connected: Mutex<HashMap<u64, watch::Sender<()>>>,
 }
@@ -44,18 +47,34 @@ impl Endpoints {
             catalog: CatalogReader::default(),
             signals: broadcast::Sender::new(SIGNALS_MAX),
             runtime: tokio::runtime::Handle::current(),
+            tunnels: TunnelThread::default(),
             connected: Mutex::default(),
         }
     }
 
     /// Serves a tunnel of an endpoint until it ends.
-    pub fn serve(self: Arc<Self>, tunnel: Tunnel) {
+    pub fn serve(self: Arc<Self>, mut tunnel: Tunnel) {
         tokio::spawn(async move {
-            tokio::select! {
-                () = self.host.local.shared.shutdown.cancelled() => {}
-                () = tunnel.revoked() => {}
-                ended = self.open(Box::new(tunnel.stream)) => tracing::debug!(?ended, "a tunnel has ended"),
-            }
+            let (shared, this) = (&self.host.local.shared, Arc::clone(&self));
+            let opening = timeout(DISK_TIMEOUT, receive(&mut tunnel.stream));
+            let opening = match shared.shutdown.run_until_cancelled(opening).await {
+                Some(Ok(Ok(opening))) => opening,
+                unopened => return tracing::debug!(?unopened, "a tunnel has not said what it is for"),
+            };
+            // Who gives the endpoint several threads has more messages than one would pass.
+            let is_single = shared.config.endpoint.as_ref().is_none_or(|it| it.threads.get() == 1);
+            let runtime = match opening {
+                Opening::Session { .. } if is_single => self.tunnels.runtime(&shared.shutdown),
+                Opening::Session { .. } | Opening::Control(_) | Opening::Cancel => &self.runtime,
+            };
+            runtime.spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = this.host.local.shared.shutdown.cancelled() => {}
+                    () = tunnel.revoked() => {}
+                    ended = this.open(tunnel, opening) => tracing::debug!(?ended, "a tunnel has ended"),
+                }
+            });
         });
     }
 
@@ -63,8 +82,9 @@ impl Endpoints {
         self.connected.lock().expect(UNPOISONED)
     }
 
-    async fn open(&self, mut tunnel: Box<dyn Duplex>) -> io::Result<()> {
-        match timeout(DISK_TIMEOUT, receive(&mut tunnel)).await?? {
+    async fn open(&self, tunnel: Tunnel, opening: Opening) -> io::Result<()> {
+        let mut tunnel: Box<dyn Duplex> = Box::new(tunnel.into_this_runtime()?);
+        match opening {
             Opening::Control(number) => {
                 self.connected().insert(number, watch::Sender::default());
                 let ended = self.converse(tunnel).await;

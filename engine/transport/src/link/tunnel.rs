@@ -1,5 +1,7 @@
 //! Plain bytes under the cluster's mutual TLS, on the port of the links. Endpoints reach the servers of other nodes so.
 
+use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
@@ -38,6 +40,16 @@ impl Tunnel {
         let tcp = connect(address).await?;
         let config = Arc::clone(&keys.current().tunnel_client);
         Ok(Tunnel::new(encrypt(tcp, &config).await?, keys))
+    }
+
+    /// The connection, for which the caller's runtime waits from now on.
+    ///
+    /// # Errors
+    /// When the process has no descriptor left.
+    pub fn into_this_runtime(mut self) -> io::Result<TlsStream<TcpStream>> {
+        let socket = self.stream.get_mut().0;
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(self.stream)
     }
 
     /// Ends when the other side's certificate is no longer accepted.
