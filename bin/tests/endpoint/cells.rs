@@ -21,6 +21,7 @@ mod references;
 mod rights;
 mod routes;
 mod shop;
+mod short;
 mod statements;
 mod tenants;
 mod transactions;

@@ -5,12 +5,13 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from dataclasses import replace
 
 import schema
-from compare import Statement, perform
+from compare import Outcome, Statement, perform
 from grammar import Grammar
 from servers import Servers
-from session import Failed, Session
+from session import Answer, Failed, Session
 from tally import Tally
 from writes import write
 
@@ -56,11 +57,21 @@ def run(servers: Servers, tally: Tally, seed: int, numbers: Sequence[int]) -> No
 
 def compare(plain: Session, cluster: Session, statement: Statement, tally: Tally) -> None:
     if not (wanted := perform(plain, statement)).sqlstate:
-        tally.check(plain, cluster, statement, wanted)
+        outcome, got = tally.check(plain, cluster, statement, wanted)
+        if outcome in (Outcome.EQUAL, Outcome.UNDETERMINED) and not statement.writes:
+            check_again(plain, cluster, statement, tally, (wanted, got))
         return
     tally.notes[INVALID] += 1
     if tally.verbose:
         print(f"INVALID {statement.name}: {wanted.message}\n  {statement.text}")
+
+
+def check_again(plain: Session, cluster: Session, statement: Statement, tally: Tally, answers: tuple[Answer, Answer]) -> None:
+    """The second run can be a short query. It is judged only if it differs from the first, which was right."""
+    (wanted, first), again = answers, perform(cluster, statement)
+    if replace(again, seconds=first.seconds) != first:
+        tally.notes["judged a second time"] += 1
+        tally.check(plain, cluster, statement, wanted, again)
 
 
 def generate(seed: int, number: int) -> Statement:

@@ -26,8 +26,10 @@ class Tally:
     refusals: dict[str, list[str]] = field(default_factory=dict)
     notes: Counter[str] = field(default_factory=Counter)
 
-    def check(self, plain: Session, cluster: Session, statement: Statement, wanted: Answer) -> tuple[Outcome, Answer]:
-        got = perform(cluster, statement)
+    def check(self, plain: Session, cluster: Session, statement: Statement, wanted: Answer,
+              got: Answer | None = None) -> tuple[Outcome, Answer]:
+        """`got` is the cluster's answer, if it has given one already."""
+        got = got or perform(cluster, statement)
         for _ in range(ATTEMPTS_DURING_MOVES - 1):
             if not (self.moves and statement.writes and got.sqlstate == "40001"):
                 break

@@ -139,6 +139,8 @@ pub const ENDPOINT_DEADLOCKS: &str = "synapse_endpoint_deadlocks_total";
 pub const ENDPOINT_STATEMENTS: &str = "synapse_endpoint_statements_total";
 /// Snapshots of several cells that did not agree, and were taken again.
 pub const ENDPOINT_SNAPSHOTS_REPEATED: &str = "synapse_endpoint_snapshots_repeated_total";
+/// Queries of several cells that have run without a transaction block.
+pub const ENDPOINT_SHORT_QUERIES: &str = "synapse_endpoint_short_queries_total";
 /// Logins that were refused.
 pub const ENDPOINT_REFUSED: &str = "synapse_endpoint_refused_total";
 /// Texts that the grammar has read.

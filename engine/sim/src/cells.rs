@@ -61,6 +61,9 @@ pub fn run(seed: u64, setup: Setup) -> Result<Counts, Broken> {
     if world.runs(Workload::Reads) && world.runs(Workload::Moves) {
         world.spawn(read::wait_for_round_trips(Rc::clone(&world)));
     }
+    if world.runs(Workload::Reads) && seed % 4 == 3 {
+        world.spawn(read::reuse_looks(Rc::clone(&world)));
+    }
     if world.runs(Workload::Points) {
         world.spawn(point::keep(Rc::clone(&world)));
     }

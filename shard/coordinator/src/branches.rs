@@ -19,6 +19,7 @@ use crate::coordinator::Attempts;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::sync::Begin;
 use crate::distributed::{Distributed, sync};
+use crate::multi_cell::short::history::History;
 use crate::multi_cell::stream::Stream;
 use crate::port::{Cells, Connection, Counted, Host, Node};
 use crate::routing::Isolation;
@@ -45,6 +46,8 @@ pub(crate) struct Ledger {
     pub(crate) streams: BTreeMap<Box<[u8]>, Stream>,
     /// Whether the branches were released for a retry, and the connection of the first can serve others.
     pub(crate) is_first_free: bool,
+    /// If the transaction is one query that might do without it: that query's history, and when it began.
+    pub(crate) timed: Option<(Arc<History>, Duration)>,
 }
 
 /// One connection for each cell.
@@ -287,6 +290,9 @@ impl<'a, C: Cells> Branches<'a, C> {
 
     /// No branch is open any more. The client gets the answer to what has ended the transaction.
     pub(crate) fn end(&mut self, end: End, warning: Option<Problem>) {
+        if let (Some((history, began)), End::Committed) = (self.ledger.timed.take(), &end) {
+            history.has_run(self.host.now() - began);
+        }
         self.give_back_parked();
         self.resume();
         if let Some(warning) = warning {
@@ -295,6 +301,13 @@ impl<'a, C: Cells> Branches<'a, C> {
         let mut turn = self.turn();
         turn.routing().forget_branches();
         turn.binding.transaction_ended(end);
+    }
+
+    /// The further connections have had no transaction, and the relay goes on as if there had been none of them.
+    pub(crate) fn leave_others(&mut self) {
+        self.give_back_parked();
+        self.state().routing().forget_branches();
+        self.cells.resume(self.connections.active);
     }
 
     /// A connection that is lost has rolled back too.

@@ -53,6 +53,7 @@ mod split;
 pub use coordinator::{Coordinator, Next};
 pub use dispatcher::{Dispatcher, Server};
 pub use multi_cell::plans::Plans;
+pub use multi_cell::short::looks::LastLook;
 pub use port::{Access, Cells, Connection, Counted, Freshness, Host, Limits, Lost, Node, WriterAnswer, YIELDED};
 
 /// Locks for a moment.

@@ -6,12 +6,16 @@
 //! ```text
 //! plans: describe, ask for meanings, plan -> snapshots: bind in each cell until they agree -> stages: gather -> final query, or stream
 //! ```
+//!
+//! A query outside of a block that has been [`short`] before takes fewer steps.
 
 mod explain;
 pub(crate) mod locks;
 pub(crate) mod plans;
+mod recent;
 pub(crate) mod retries;
 pub(crate) mod run;
+pub(crate) mod short;
 pub(crate) mod snapshots;
 mod stages;
 pub(crate) mod stream;
@@ -21,7 +25,9 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Effect, Verdict};
 use synapse_shard_map::{Found, Needs, ShardSet};
-use synapse_shard_relay::{Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Stalled, Status, effects, inspect};
+use synapse_shard_relay::{
+    Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Shape, Stalled, Status, effects, inspect,
+};
 use synapse_shard_sql::Route;
 
 use crate::checks::Check;
@@ -44,6 +50,8 @@ pub(crate) struct Query {
     verdict: Arc<Verdict>,
     /// `None` for a simple query.
     portal: Option<Box<[u8]>>,
+    /// The description by which the client will read its rows.
+    shape: Option<Shape>,
 }
 
 /// What the coordinator has made of the message at the cursor.
@@ -118,6 +126,7 @@ pub(crate) fn begin(
     verdict: &Arc<Verdict>,
     arguments: Arguments<'_>,
     portal: Option<&[u8]>,
+    shape: Option<Shape>,
 ) -> Sent {
     turn.binding.drain()?;
     if turn.has_failed() {
@@ -139,6 +148,7 @@ pub(crate) fn begin(
         bound: Arguments { bound, ..arguments }.to_bound(),
         verdict: Arc::clone(verdict),
         portal: portal.map(Box::from),
+        shape,
     })))
 }
 

@@ -14,6 +14,7 @@ use synapse_shard_twophase::WriterRequest;
 
 use crate::dispatcher::Dispatcher;
 use crate::multi_cell::plans::Plans;
+use crate::multi_cell::short::looks::LastLook;
 
 /// The SQLSTATE for a statement that [yields](Host::yields). No client sees it.
 pub const YIELDED: &str = "57P98";
@@ -149,6 +150,9 @@ pub trait Connection: Send {
     /// The connection's protocol state.
     fn backend(&mut self) -> &mut Backend;
 
+    /// What the coordinator keeps on it, also for other sessions.
+    fn last_look(&mut self) -> &mut LastLook;
+
     /// Sends what it can of [`Backend::output`]. If that is not all, the task is woken when it can send more.
     fn send(&mut self, context: &mut Context<'_>) -> Result<(), Lost>;
 
@@ -254,6 +258,8 @@ pub enum Counted {
     SnapshotRetry,
     /// A multi-cell query runs in this way.
     MultiCellQuery(Strategy),
+    /// One has needed no transaction.
+    ShortQuery,
 }
 
 /// A socket has failed, or its other side has gone.

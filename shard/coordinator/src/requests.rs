@@ -72,7 +72,7 @@ fn run_query(turn: &mut Turn<'_>, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
     let check = match decide::statement(turn, verdict, &arguments)? {
         Routed::Whole(check) => check,
         Routed::SplitInsert(_) => return split::query(turn, verdict, sql),
-        Routed::MultiCellQuery => multi_cell::begin(turn, verdict, arguments, None).map(|()| None)?,
+        Routed::MultiCellQuery => multi_cell::begin(turn, verdict, arguments, None, None).map(|()| None)?,
     };
     turn.binding.query(sql, verdict, |binding| {
         let turn = &mut Turn::of(turn.state, binding);
@@ -94,7 +94,7 @@ fn bind(turn: &mut Turn<'_>, portal: &[u8], rest: &[u8], following: &[u8], cache
     let statement = turn.binding.ensure_for_bind(name, following, cache)?;
     let (check, splitting) = match answered {
         Some(_) => (None, None),
-        None => route_bind(turn, portal, name, values)?,
+        None => route_bind(turn, portal, name, values, following)?,
     };
     turn.binding.bind(portal, statement, values, |binding| {
         checks::guard(&mut Turn::of(turn.state, binding), check.as_ref()?, Before::Statement)
@@ -115,6 +115,7 @@ fn route_bind(
     portal: &[u8],
     name: &[u8],
     values: &[u8],
+    following: &[u8],
 ) -> Result<(Option<Check>, Option<Box<Splitting>>), Stalled> {
     if turn
         .binding
@@ -133,7 +134,10 @@ fn route_bind(
     Ok(match decide::statement(turn, verdict, &arguments)? {
         Routed::Whole(check) => (check, None),
         Routed::SplitInsert(check) => (Some(check), Some(Splitting::of_bind(&named, values))),
-        Routed::MultiCellQuery => multi_cell::begin(turn, verdict, arguments, Some(portal)).map(|()| (None, None))?,
+        Routed::MultiCellQuery => {
+            let shape = named.trusted_shape(following);
+            multi_cell::begin(turn, verdict, arguments, Some(portal), shape).map(|()| (None, None))?
+        }
     })
 }
 

@@ -44,6 +44,11 @@ fn a_statement_for_several_cells_is_divided() {
 }
 
 #[test]
+fn a_short_query_needs_no_transaction_while_all_is_as_usual() {
+    play(include_str!("tests/short_queries.txt"));
+}
+
+#[test]
 fn all_cells_follow_a_change_of_main() {
     play(include_str!("tests/broadcasts.txt"));
 }

@@ -75,6 +75,7 @@ pub(crate) struct Metrics {
     pub(crate) one_cell: Counter,
     pub(crate) ways: [Counter; 3],
     pub(crate) snapshots_repeated: Counter,
+    pub(crate) short_queries: Counter,
     // What became of transactions that lost their server.
     pub(crate) repeated: Counter,
     pub(crate) committed: Counter,
@@ -229,6 +230,11 @@ impl Endpoint {
             names::ENDPOINT_SNAPSHOTS_REPEATED,
             "Snapshots of several cells that were taken again, because a commit or a move was under way",
             &metrics.snapshots_repeated,
+        );
+        page.counter(
+            names::ENDPOINT_SHORT_QUERIES,
+            "Queries of several cells that have run without a transaction block",
+            &metrics.short_queries,
         );
         let ways = [Strategy::Spread, Strategy::Pushed, Strategy::Gathered]
             .map(|strategy| (strategy.name(), &metrics.ways[strategy as usize]));

@@ -10,7 +10,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
 use synapse_shard_control::{Answer, NodeRequest, WriterRequest};
 use synapse_shard_coordinator::{
-    Cells, Connection, Counted, Dispatcher, Freshness, Host, Limits, Lost, Node, Plans, WriterAnswer,
+    Cells, Connection, Counted, Dispatcher, Freshness, Host, LastLook, Limits, Lost, Node, Plans, WriterAnswer,
 };
 use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings, cancelled};
 use synapse_shard_socket::now;
@@ -158,6 +158,7 @@ impl Host for Services {
             Counted::Rerouted => &metrics.rerouted,
             Counted::TwoPhaseCommit => &metrics.distributed,
             Counted::SnapshotRetry => &metrics.snapshots_repeated,
+            Counted::ShortQuery => &metrics.short_queries,
             Counted::MultiCellQuery(strategy) => &metrics.ways[strategy as usize],
         };
         counter.add(1);
@@ -243,6 +244,10 @@ impl Connection for Checkout {
 
     fn backend(&mut self) -> &mut Backend {
         &mut self.server.backend
+    }
+
+    fn last_look(&mut self) -> &mut LastLook {
+        &mut self.server.last_look
     }
 
     fn send(&mut self, context: &mut Context<'_>) -> Result<(), Lost> {

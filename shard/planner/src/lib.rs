@@ -10,7 +10,7 @@
 //! ```
 //!
 //! *The laws.*
-//! - **The server resolves relations and functions**, in the client's session, each time that a statement runs.
+//! - **The server resolves relations and functions**, in the client's session. A plan is used only while that answer holds.
 //! - **Push down only what is proven.** `place` lists what a cell may answer alone. All else stays in the final query, which is
 //!   slower and right.
 //! - **Pieces, not prints.** No tree is printed. A piece of the text is used only if it parses to the node that it stands for.
@@ -32,6 +32,7 @@ mod admission;
 mod expand;
 mod explain;
 mod facts;
+mod literals;
 mod model;
 mod options;
 mod place;
@@ -50,6 +51,7 @@ mod views;
 
 pub use explain::CellPlans;
 pub use facts::{Facts, Wanted};
+pub use literals::{Parameterised, may_name_time};
 pub use place::Site;
 pub use plan::{Depth, Ending, Explain, Fragment, Header, Limit, Plan, Reading, Spreads, Strategy};
 pub use print::{Form, Printed, Strays};

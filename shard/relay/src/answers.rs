@@ -348,7 +348,7 @@ impl Binding<'_> {
             backend.has_unnamed = false;
             match skipped.answer {
                 Answer::Discarded => backend.last_draw = Some(NO_CLIENT),
-                Answer::Kept => backend.kept.forget(),
+                Answer::Kept => backend.outdate_statements(),
                 _ => {}
             }
         }

@@ -245,7 +245,7 @@ impl Backend {
     }
 
     /// Each prepared statement is prepared again before its next use.
-    pub(crate) fn outdate_statements(&mut self) {
+    pub fn outdate_statements(&mut self) {
         for prepared in self.prepared.values_mut() {
             prepared.shape = None;
         }

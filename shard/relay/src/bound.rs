@@ -17,6 +17,8 @@ pub struct Bound {
     pub types: Vec<u32>,
     /// The rest of its `Bind`.
     pub(crate) rest: Vec<u8>,
+    /// See [`Bound::kept_as`].
+    pub(crate) id: Option<u128>,
 }
 
 /// A [`Bound`] that borrows the client's messages.
@@ -78,7 +80,14 @@ impl Bound {
             sql: sql.into(),
             types: self.types.clone(),
             rest: bytes,
+            id: None,
         }
+    }
+
+    /// With a number, each connection keeps the statement prepared. No other text or types may have that number.
+    #[must_use]
+    pub fn kept_as(self, id: Option<u128>) -> Self {
+        Bound { id, ..self }
     }
 
     /// Whether its `Bind` has a value and a format for each parameter.
@@ -153,6 +162,7 @@ impl<'a> Arguments<'a> {
             sql: self.sql.to_vec(),
             types: self.types.clone(),
             rest: self.bound.to_vec(),
+            id: None,
         }
     }
 

@@ -7,7 +7,7 @@ use crate::bound::Bound;
 use crate::memory::Room;
 use crate::own::OWN;
 use crate::wire::{Field, FromClient, FromServer, Response, header, put, text};
-use crate::{Backend, Binding, Problem, types};
+use crate::{Backend, Binding, Problem, statements, types};
 
 /// The values of a row, in text.
 pub type Row = Vec<Option<String>>;
@@ -168,19 +168,23 @@ impl Backend {
 
 /// Puts a statement into a portal. A [`Backend::ask`] ends the exchange.
 pub fn bind(binding: &mut Binding<'_>, portal: &[u8], statement: &Bound) {
-    parse(binding, statement);
+    let kept = statement.id.map(|id| statements::keep(binding, id));
+    let name = kept.as_ref().map_or(text(OWN).0, |(name, _)| name);
+    if kept.is_none_or(|(_, is_new)| is_new) {
+        parse(binding, name, statement);
+    }
     let rest = types::known_arguments(binding, &statement.arguments());
     put(&mut binding.backend.outgoing, FromClient::Close, &[b"P", portal, b"\0"]);
     put(
         &mut binding.backend.outgoing,
         FromClient::Bind,
-        &[portal, b"\0", OWN, &rest],
+        &[portal, b"\0", name, b"\0", &rest],
     );
 }
 
 /// Asks for the parameters and columns of a statement.
 pub fn describe(binding: &mut Binding<'_>, statement: &Bound) {
-    parse(binding, statement);
+    parse(binding, text(OWN).0, statement);
     put(&mut binding.backend.outgoing, FromClient::Describe, &[b"S", OWN]);
 }
 
@@ -202,9 +206,13 @@ pub fn run(binding: &mut Binding<'_>, statement: &Bound) {
     execute(binding, portal, None);
 }
 
-fn parse(binding: &mut Binding<'_>, statement: &Bound) {
+fn parse(binding: &mut Binding<'_>, name: &[u8], statement: &Bound) {
     let definition = statement.arguments().definition();
-    let definition = binding.relay.for_node(&definition);
-    put(&mut binding.backend.outgoing, FromClient::Close, &[b"S", OWN]);
-    put(&mut binding.backend.outgoing, FromClient::Parse, &[OWN, &definition]);
+    let (definition, backend) = (binding.relay.for_node(&definition), &mut *binding.backend);
+    // A connection that only ever is a further branch makes its room here.
+    let surplus = statement.id.map(|_| statements::surplus(backend)).unwrap_or_default();
+    for closed in surplus.iter().map(|name| &**name).chain([name]) {
+        put(&mut backend.outgoing, FromClient::Close, &[b"S", closed, b"\0"]);
+    }
+    put(&mut backend.outgoing, FromClient::Parse, &[name, b"\0", &definition]);
 }

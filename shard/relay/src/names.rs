@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use synapse_shard_classify::{Cache, Lexing, Statement, Verdict};
 use synapse_shard_oids::FIRST_USER_OID;
 
-use crate::wire::{FromClient, Request, USER_TYPE, numbers, text};
+use crate::wire::{Field, FromClient, Problem, Request, Response, USER_TYPE, numbers, text};
 
 /// The server ignores the rest of a name (`NAMEDATALEN`).
 const NAME_BYTES_MAX: usize = 63;
@@ -23,6 +23,21 @@ pub struct Description {
     pub(crate) digest: u64,
     /// The types of the parameters, by the numbers that the client knows.
     pub parameters: Box<[u32]>,
+}
+
+impl Description {
+    /// The error for a statement that a server describes otherwise now.
+    #[must_use]
+    pub fn change_in(&self, parameters: Response<'_>, rows: Response<'_>) -> Option<Problem> {
+        let digest = parameters.shape() ^ rows.shape();
+        (digest | USER_TYPE != self.digest | USER_TYPE).then(|| changed_type("result"))
+    }
+}
+
+/// The client would go by the old types. Drivers know this error by its routine, and prepare again.
+pub(crate) fn changed_type(what: &str) -> Problem {
+    Problem::new("0A000", format!("cached plan must not change {what} type"))
+        .with(Field::Routine, "RevalidateCachedQuery")
 }
 
 /// A statement that a client has prepared.
@@ -51,6 +66,13 @@ impl Named {
             was_bound: false,
             own: 0,
         }
+    }
+
+    /// The description by which the client will read the rows of its next `Bind`, unless it asks for a new one with that.
+    #[must_use]
+    pub fn trusted_shape(&self, following: &[u8]) -> Option<Shape> {
+        let asks_again = following.first() == Some(&FromClient::Describe.into()) && !self.described;
+        (!asks_again && self.shape.get().is_some()).then(|| Arc::clone(&self.shape))
     }
 
     /// Whether its rows are known to look the same on every node.

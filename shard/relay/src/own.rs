@@ -83,14 +83,24 @@ impl Binding<'_> {
 
     /// Puts a statement of ours into the portal of the client's `Bind` or `Query`.
     pub fn bind_instead(&mut self, portal: &[u8], statement: &Bound) {
-        let statement = statement.arguments();
+        let (kept, statement) = (statement.id.map(|id| statements::keep(self, id)), statement.arguments());
         let rest = types::known_arguments(self, &statement);
-        self.parse_statement(&statement);
+        match &kept {
+            None => self.parse_statement(&statement),
+            Some((_, false)) => {}
+            Some((name, true)) => {
+                let definition = statement.definition();
+                let definition = self.relay.for_node(&definition);
+                self.send(FromClient::Close, &[b"S", name, b"\0"], Answer::Hidden);
+                self.send(FromClient::Parse, &[name, b"\0", &definition], Answer::Kept);
+            }
+        }
+        let name = kept.as_ref().map_or(text(OWN).0, |(name, _)| name);
         let answer = match self.relay.exchange.is_in_query() {
             true => Answer::Hidden,
             false => Answer::Passed,
         };
-        self.send(FromClient::Bind, &[portal, b"\0", OWN, &rest], answer);
+        self.send(FromClient::Bind, &[portal, b"\0", name, b"\0", &rest], answer);
     }
 
     /// Runs the unnamed portal for the client's `Query`. [`Binding::end_query`] comes next.
@@ -153,6 +163,29 @@ impl Binding<'_> {
     /// Has the server end once more an exchange whose `ReadyForQuery` the driver has taken.
     pub fn end_exchange_again(&mut self) {
         self.close_exchange(FromClient::Sync, &[]);
+    }
+
+    /// The driver has answered a read, from the message at the cursor to the end of its exchange. No transaction is open.
+    pub fn exchange_answered(&mut self) {
+        let relay = &mut *self.relay;
+        for message in Request::all(&relay.input[relay.cursor..]) {
+            relay.cursor += message.size();
+            match message.tag {
+                FromClient::Bind => {
+                    if let Some(named) = relay.names.get(text(text(message.body).1).0) {
+                        named.was_bound = true;
+                    }
+                }
+                FromClient::Query => {
+                    relay.names.drop_unnamed();
+                    break;
+                }
+                FromClient::Sync => break,
+                _ => {}
+            }
+        }
+        (relay.exchange.last, relay.exchange.phase) = (Some(Effect::Read), Phase::Closed);
+        settle::ready(self, Status::Idle);
     }
 
     /// The law **same answers**, for a commit of the driver. If this returns false, the transaction fails.

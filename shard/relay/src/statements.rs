@@ -6,9 +6,9 @@ use synapse_shard_classify::{Cache, Statement, Verdict};
 
 use crate::backend::{Answer, Prepared};
 use crate::memory::out_of_memory;
-use crate::names::{Description, Named, Shape};
-use crate::wire::{Field, FromClient};
-use crate::{Binding, Pooling, Problem, Sent, Stalled};
+use crate::names::{Description, Named, Shape, changed_type};
+use crate::wire::FromClient;
+use crate::{Backend, Binding, Pooling, Problem, Sent, Stalled};
 
 /// A shared server connection keeps about this many statements. Each takes tens of kilobytes there.
 const PREPARED_MAX: usize = 256;
@@ -42,17 +42,36 @@ fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], statement: &Statement,
     if name.is_empty() || binding.relay.pooling == Pooling::Session {
         return ServerName::Clients(name);
     }
+    ServerName::Shared(shared_name(binding, statement.id ^ own))
+}
+
+fn shared_name(binding: &Binding<'_>, id: u128) -> [u8; 32] {
     // So is what the numbers of its parameters' types mean.
     let numbers = binding
         .relay
         .translator()
         .map_or(0, |translator| translator.renumbering.digest());
-    let digest = (statement.id ^ own ^ u128::from(binding.relay.meaning() ^ numbers)).to_le_bytes();
+    let digest = (id ^ u128::from(binding.relay.meaning() ^ numbers)).to_le_bytes();
     let mut shared = *b"synapse_000000000000000000000000";
     for (pair, byte) in shared[8..].as_chunks_mut().0.iter_mut().zip(digest) {
         *pair = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
     }
-    ServerName::Shared(shared)
+    shared
+}
+
+/// The name of a statement of the driver that the connection keeps, and whether the caller has to prepare it. If the server skips
+/// that, [`Backend::outdate_statements`] has to follow.
+pub(crate) fn keep(binding: &mut Binding<'_>, id: u128) -> ([u8; 32], bool) {
+    let (name, backend) = (shared_name(binding, id), &mut *binding.backend);
+    backend.uses += 1;
+    let known = backend.prepared.get_mut(&name[..]);
+    if let Some(prepared) = known.filter(|prepared| prepared.shape.is_some()) {
+        prepared.used = backend.uses;
+        return (name, false);
+    }
+    let (shape, used) = (Some(Shape::default()), backend.uses);
+    backend.prepared.insert(name.into(), Prepared { shape, used });
+    (name, true)
 }
 
 /// A `Parse` always reaches the server, so that it fails and is described as on a direct connection.
@@ -203,10 +222,7 @@ fn ensure_shape(
     if named.shape.get().is_none() || takes_the_same && describes && !named.described {
         binding.relay.names.set(name, Some(Named { shape, ..named.clone() }));
     } else {
-        // The client would go by the old types. Drivers know this error by its routine, and prepare again.
-        let what = if takes_the_same { "result" } else { "parameter" };
-        let problem = Problem::new("0A000", format!("cached plan must not change {what} type"));
-        binding.refuse(problem.with(Field::Routine, "RevalidateCachedQuery"));
+        binding.refuse(changed_type(if takes_the_same { "result" } else { "parameter" }));
     }
     Ok(None)
 }
@@ -283,13 +299,21 @@ pub(crate) fn evict(binding: &mut Binding<'_>) {
         binding.backend.prepared.remove(&name);
         binding.send(FromClient::Close, &[b"S", &name, b"\0"], Answer::Hidden);
     }
-    if binding.backend.prepared.len() <= PREPARED_MAX || binding.relay.pooling == Pooling::Session {
-        return;
+    if binding.relay.pooling != Pooling::Session {
+        for name in surplus(binding.backend) {
+            binding.send(FromClient::Close, &[b"S", &name, b"\0"], Answer::Hidden);
+        }
     }
-    let mut all: Vec<_> = binding.backend.prepared.drain().collect();
+}
+
+/// Forgets the quarter that was used least, if there are too many. The caller closes them.
+pub(crate) fn surplus(backend: &mut Backend) -> Vec<Box<[u8]>> {
+    if backend.prepared.len() <= PREPARED_MAX {
+        return Vec::new();
+    }
+    let mut all: Vec<_> = backend.prepared.drain().collect();
     all.sort_by_key(|(_, prepared)| std::cmp::Reverse(prepared.used));
-    for (name, _) in all.split_off(PREPARED_MAX * 3 / 4) {
-        binding.send(FromClient::Close, &[b"S", &name, b"\0"], Answer::Hidden);
-    }
-    binding.backend.prepared.extend(all);
+    let least_used = all.split_off(PREPARED_MAX * 3 / 4);
+    backend.prepared.extend(all);
+    least_used.into_iter().map(|(name, _)| name).collect()
 }

@@ -33,6 +33,20 @@ const SUMS: [&str; 5] = [
     "SELECT count(*) FROM accounts WHERE k > (SELECT sum(amount) + 9 FROM entries)",
 ];
 
+/// The second run of a read can be a short query.
+fn with_reads_again(transcript: &str) -> String {
+    let changes = [
+        "BEGIN", "DROP", "ROLLBACK", "COMMIT", "INSERT", "UPDATE", "DELETE", "SET ", "INTO", "nextval", "setseed",
+    ];
+    let is_read = |line: &str| {
+        line[line.len().min(3)..].starts_with(" SELECT") && !changes.iter().any(|word| line.contains(word))
+    };
+    let lines = transcript
+        .lines()
+        .flat_map(|line| vec![line; 1 + usize::from(line.starts_with('=') && is_read(line))]);
+    Vec::from_iter(lines).join("\n")
+}
+
 #[tokio::test]
 async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_cell_holds_strays() {
     let cluster = start_cells(
@@ -58,7 +72,8 @@ async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_
     }
     let shards = cluster.value("n1", ODD).await.unwrap();
     has(&cluster.shard_move("n1", &shards, "b").await, "exit 0");
-    let wrong = transcript(&cluster, include_str!("queries.txt")).await;
+    let script = with_reads_again(include_str!("queries.txt"));
+    let wrong = transcript(&cluster, &script).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
     a_key_of_another_type_is_hashed_as_it_is_stored(&cluster).await;
@@ -67,12 +82,13 @@ async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_
     let (shards, mut moving) = (cluster.value("n1", TWO_AND_FOUR).await.unwrap(), None);
     let start = async || moving = Some(tokio::spawn(cluster.shard_move("n1", &shards, "b")));
     let reader = hold(&cluster, Step::Delete, ["n1", "b1", "a"], start).await;
-    let wrong = transcript(&cluster, include_str!("queries.txt")).await;
+    let wrong = transcript(&cluster, &script).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert_eq!(cluster.number("n1", "SELECT count(*) FROM a WHERE k = 2").await, 1);
     drop(reader);
     has(&moving.unwrap().await.unwrap(), "exit 0");
     let metrics = cluster.get("n1", "/metrics").await.unwrap().text;
+    assert!(!metrics.contains("synapse_endpoint_short_queries_total 0"), "{metrics}");
     for route in ["one_cell", "spread", "pushed", "gathered"] {
         let sample = format!("synapse_endpoint_statements_total{{route=\"{route}\"}} ");
         assert!(

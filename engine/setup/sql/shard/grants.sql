@@ -13,4 +13,5 @@ GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served,
     synapse.current_timestamp, synapse.localtimestamp, synapse.current_date, synapse.current_time,
     synapse.localtime, synapse.compared_text, synapse.mark_commits, synapse.has_commit_after, synapse.shows_new_commit,
     synapse.misses_commit, synapse.is_own_xid, synapse.spell_locks, synapse.take_locks, synapse.note_snapshot,
-    synapse.noted_snapshot, synapse.check_snapshot, synapse.own_cell, synapse.lock_row TO PUBLIC;
+    synapse.noted_snapshot, synapse.check_snapshot, synapse.own_cell, synapse.lock_row, synapse.committing,
+    synapse.look TO PUBLIC;

@@ -1,20 +1,39 @@
 -- The server's side of the law "in order" (shard/map/src/order.rs).
 
--- Notes which transactions have begun to commit: those of the snapshot, and those that have their commit time but still
--- wait for the disk or a quorum. One that is left out here only costs another try.
+-- The transactions that a snapshot lacks, and that have their commit time: they only wait for the disk or a quorum. One
+-- that is left out here only costs another try.
+CREATE OR REPLACE FUNCTION synapse.committing(p_snapshot pg_snapshot) RETURNS xid8[]
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_next bigint := pg_snapshot_xmax(p_snapshot)::text;
+BEGIN
+    RETURN ARRAY(SELECT it
+                   FROM (SELECT pg_snapshot_xip(p_snapshot)
+                         UNION ALL SELECT generate_series(v_next, v_next + 31)::text::xid8) AS unseen (it)
+                  WHERE CASE WHEN it::xid::text::bigint > 2 THEN pg_xact_commit_timestamp(it::xid) IS NOT NULL END);
+END $$;
+
+-- Notes which transactions have begun to commit: those of the snapshot, and those above.
 CREATE OR REPLACE FUNCTION synapse.mark_commits() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_mark pg_snapshot := pg_current_snapshot();
-    v_next bigint := pg_snapshot_xmax(v_mark)::text;
 BEGIN
     PERFORM set_config('synapse.mark', v_mark::text, true),
-            set_config('synapse.committing', coalesce(array_agg(it), '{}')::text, true),
-            set_config('synapse.noted', '', true)
-       FROM (SELECT pg_snapshot_xip(v_mark)
-             UNION ALL SELECT generate_series(v_next, v_next + 31)::text::xid8) AS unseen (it)
-      WHERE CASE WHEN it::xid::text::bigint > 2 THEN pg_xact_commit_timestamp(it::xid) IS NOT NULL END;
+            set_config('synapse.committing', synapse.committing(v_mark)::text, true),
+            set_config('synapse.noted', '', true);
+END $$;
+
+-- For a query without a transaction, whose endpoint keeps the mark: `Look` in shard/coordinator. All is of the caller's
+-- snapshot. The first part differs after each change of the schema, and on each other server.
+CREATE OR REPLACE FUNCTION synapse.look() RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN concat((SELECT changes FROM synapse.ddl_count), ' ', extract(epoch FROM pg_postmaster_start_time()), '/',
+                  array_to_string(synapse.committing(pg_current_snapshot()), ','), '/', synapse.snapshot());
 END $$;
 
 -- Whether a transaction has committed that a snapshot lacks, apart from p_known. No function tells the next id, so this

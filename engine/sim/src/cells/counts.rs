@@ -54,6 +54,9 @@ pub enum Event {
     /// They were those of writers, and have proven their order too.
     #[error("reads in order")]
     Ordered,
+    /// They have agreed with the looks of an earlier query on the same connections.
+    #[error("short queries")]
+    Short,
     /// They have not agreed.
     #[error("rejected reads")]
     Rejected,

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use synapse_shard_map::{ShardSet, Snapshot, must_be_current};
 
+use super::cell::Term;
 use super::database::{Database, KEYS, Set, ids, keys_of, shards};
-use super::server::{Mode, Object};
+use super::server::{Mode, Object, Session};
 use super::verdict::Seen;
 use super::world::World;
 use super::writer::Writer;
@@ -32,6 +33,17 @@ struct Answer {
     /// Whether it was that of the present writer.
     is_fresh: bool,
 }
+
+/// A connection to one server of a cell.
+struct Link {
+    cell: usize,
+    session: Session,
+    /// `None` for a peer.
+    term: Option<Rc<Term>>,
+}
+
+/// The number of a cell's term, and its database then.
+type Mark = (usize, Rc<Database>);
 
 pub(super) async fn keep(world: Rc<World>) {
     let serves = |cell: usize| world.cells[cell].term().newest().placement.serves;
@@ -72,6 +84,44 @@ pub(super) async fn wait_for_round_trips(world: Rc<World>) {
         };
         let stall = world.tasks.within(PATIENCE, &world.changed, is_back);
         attempt_with(&world, &cells, shards().collect(), Some((late, stall))).await;
+    }
+}
+
+/// Short queries keep their connections. The last look on each is the first snapshot and the mark of the next query.
+pub(super) async fn reuse_looks(world: Rc<World>) {
+    let (mut kept, _under_way) = (Vec::<(Rc<Link>, Mark)>::new(), world.under_way());
+    while !world.is_calm() {
+        world.pause(if world.strikes(4) { 150 } else { 5 }).await;
+        kept.retain(|(link, _)| link.session.is_alive() && link.term.as_ref().is_none_or(|it| it.is_open()));
+        for cell in 0..world.cells.len() {
+            if kept.iter().all(|(link, _)| link.cell != cell)
+                && let Some(link) = connect(&world, cell)
+            {
+                let mark = (world.cells[cell].term().number, link.database(&world));
+                kept.push((Rc::new(link), mark));
+            }
+        }
+        kept.sort_by_key(|(link, _)| link.cell);
+        if kept.len() < world.cells.len() {
+            continue;
+        }
+        let (promised, marks) = (
+            *world.promised.borrow(),
+            Vec::from_iter(kept.iter().map(|it| it.1.clone())),
+        );
+        let send = |(link, (_, last)): &(Rc<Link>, Mark)| {
+            world.elsewhere(ask(Rc::clone(&world), Rc::clone(link), Rc::clone(last)))
+        };
+        let mut answers = Vec::new();
+        for answer in Vec::from_iter(kept.iter().map(send)) {
+            answers.extend(answer.await.flatten());
+        }
+        for answer in &answers {
+            kept[answer.cell].1.1 = Rc::clone(&answer.after);
+        }
+        let is_accepted =
+            answers.len() == kept.len() && accepts(&world, &answers, shards().collect(), (&promised, &marks));
+        world.count(Event::Short, is_accepted);
     }
 }
 
@@ -122,14 +172,26 @@ async fn attempt_with(
             answers.push(answer);
         }
     }
+    let is_accepted = accepts(world, &answers, needed, (&promised, &marks));
+    world.count(Event::Rejected, !is_accepted);
+    world.count(Event::Accepted, is_accepted && cells.len() > 1);
+    is_accepted
+}
+
+/// Requires the laws of a read that is accepted. `promised` is what clients had been told when it began.
+fn accepts(
+    world: &World,
+    answers: &[Answer],
+    needed: ShardSet,
+    (promised, marks): (&[Set; KEYS + 1], &[Mark]),
+) -> bool {
+    let cells = Vec::from_iter(answers.iter().map(|it| it.cell));
     let mut snapshots = Vec::from_iter(answers.iter().map(|it| it.around.clone()));
     overlook(world, &mut snapshots);
     if Snapshot::agree(&snapshots, needed).is_err() {
-        world.count(Event::Rejected, true);
         return false;
     }
     world.trace(0, format_args!("a read of [{needed}] in {cells:?} is accepted"));
-    world.count(Event::Accepted, cells.len() > 1);
     let fresh = Vec::from_iter(answers.iter().filter(|it| it.is_fresh));
     let has_all = |wanted: &[Set; KEYS + 1]| {
         fresh.iter().all(|Answer { database, .. }| {
@@ -137,8 +199,8 @@ async fn attempt_with(
             keys_of(needed & database.placement.serves).all(has)
         })
     };
-    world.require(Law::ToldIsSeen, has_all(&promised));
-    if cells.len() > 1 && fresh.len() == cells.len() && proves_order(world, &answers, &marks) {
+    world.require(Law::ToldIsSeen, has_all(promised));
+    if cells.len() > 1 && fresh.len() == cells.len() && proves_order(world, answers, marks) {
         world.count(Event::Ordered, true);
         let (seen, attempts) = (
             answers.iter().fold(0, |all, it| all | it.database.written),
@@ -154,8 +216,8 @@ async fn attempt_with(
     true
 }
 
-/// A commit of this world is visible as soon as it begins. `marks` has the term of each cell, and its database then.
-fn proves_order(world: &World, answers: &[Answer], marks: &[(usize, Rc<Database>)]) -> bool {
+/// A commit of this world is visible as soon as it begins.
+fn proves_order(world: &World, answers: &[Answer], marks: &[Mark]) -> bool {
     let term = |it: &Answer| world.cells[it.cell].term();
     let is_as_marked = |it: &Answer, now: &Rc<Database>| {
         Rc::ptr_eq(
@@ -195,32 +257,49 @@ fn overlook(world: &World, seen: &mut [[Snapshot; 2]]) {
 /// A writer may be a former one, and shows commits that become void. No move waits for this reader: the snapshots must suffice.
 async fn look(world: Rc<World>, number: usize) -> Option<Answer> {
     world.pause(if world.strikes(10) { 300 } else { 5 }).await;
-    let (cell, members) = (&world.cells[number], world.cells[number].members.borrow().clone());
+    let link = connect(&world, number)?;
+    let before = link.database(&world);
+    ask(world, Rc::new(link), before).await
+}
+
+fn connect(world: &Rc<World>, cell: usize) -> Option<Link> {
+    let members = world.cells[cell].members.borrow().clone();
     let peer = Some(&members[world.choose(members.len())]).filter(|it| it.serves_as_peer() && world.choose(2) == 0);
     let (session, term) = match peer {
         Some(node) => (world.connect(node), None),
         None => {
-            let term = Some(Writer::asked(&world, cell.id)?.term).filter(|it| it.is_open())?;
+            let term = Some(Writer::asked(world, world.cells[cell].id)?.term).filter(|it| it.is_open())?;
             (world.connect(&term.node), Some(term))
         }
     };
+    Some(Link { cell, session, term })
+}
+
+impl Link {
+    fn database(&self, world: &World) -> Rc<Database> {
+        world.cells[self.cell].database(&self.session.node)
+    }
+}
+
+/// Takes the statement's snapshot, and the one after it.
+async fn ask(world: Rc<World>, link: Rc<Link>, before: Rc<Database>) -> Option<Answer> {
     let next = async || {
         world.pause(if world.strikes(20) { 200 } else { 5 }).await;
-        session.is_alive().then(|| cell.database(&session.node))
+        link.session.is_alive().then(|| link.database(&world))
     };
-    let (before, database, after) = (cell.database(&session.node), next().await?, next().await?);
+    let (database, after) = (next().await?, next().await?);
     let shown = if world.has(Mutant::NoSecondSnapshot) {
         &before
     } else {
         &after
     };
     Some(Answer {
-        cell: number,
+        cell: link.cell,
         around: [&before, shown].map(|it| snapshot(&world, it)),
         database,
         before,
         after,
-        is_fresh: term.is_some_and(|it| it.is_present()),
+        is_fresh: link.term.as_ref().is_some_and(|it| it.is_present()),
     })
 }
 

@@ -48,6 +48,7 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Replaced,
         Event::Point,
         Event::Ordered,
+        Event::Short,
         Event::Rejected,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");

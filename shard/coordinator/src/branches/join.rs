@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_relay::{Problem, Row};
+use synapse_shard_relay::{Problem, Row, handover};
 
 use crate::branches::ask::{Asker, Failure};
 use crate::branches::{Branches, turn_on};
@@ -18,6 +18,15 @@ use crate::port::{Access, Cells, Connection, Counted, Freshness, Host, Node, unl
 
 /// A pool's idle connections may all be dead, and a used one may not take the session's settings.
 const ATTEMPTS_MAX: usize = 3;
+
+/// What a further connection begins with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opening {
+    /// It becomes a branch of the transaction.
+    Branch,
+    /// It only gets the session's settings. Each exchange on it is a transaction of its own.
+    Connection,
+}
 
 /// Connections that are taken before any of them is used, as a repeat does. The unused ones go back to their pools.
 pub(crate) struct Reserved<T: Connection> {
@@ -64,13 +73,24 @@ impl<T: Connection> Drop for Reserved<T> {
 impl<C: Cells> Branches<'_, C> {
     /// Afterwards the transaction has a branch in each of these cells.
     pub(crate) async fn join(&mut self, cells: impl Into<BTreeSet<CellName>>) -> Result<(), Failure> {
-        self.join_each(&cells.into()).await.map_err(|(_, why)| why)
+        self.join_each(&cells.into(), Opening::Branch)
+            .await
+            .map_err(|(_, why)| why)
+    }
+
+    /// Afterwards the session has a connection to each of these cells, on which no transaction is open.
+    pub(crate) async fn lend(&mut self, cells: &BTreeSet<CellName>) -> Result<(), Failure> {
+        self.join_each(cells, Opening::Connection).await.map_err(|(_, why)| why)
     }
 
     /// [`Branches::join`], whose failure names its cell.
     ///
     /// The connections are taken in the order of the cells, and then begin at once. So any number of cells costs one round trip.
-    pub(crate) async fn join_each(&mut self, cells: &BTreeSet<CellName>) -> Result<(), (CellName, Failure)> {
+    pub(crate) async fn join_each(
+        &mut self,
+        cells: &BTreeSet<CellName>,
+        opening: Opening,
+    ) -> Result<(), (CellName, Failure)> {
         let (all, mut outcome) = (cells | &self.connections.cells(), Ok(()));
         for attempt in 0..ATTEMPTS_MAX {
             let mut missing = Reserved::for_cells(cells - &self.connections.cells());
@@ -85,24 +105,34 @@ impl<C: Cells> Branches<'_, C> {
                 };
                 missing.taken.push(branch);
             }
-            outcome = self.begin_all(std::mem::take(&mut missing.taken)).await;
+            outcome = self.begin_all(std::mem::take(&mut missing.taken), opening).await;
         }
         outcome
     }
 
     /// Parks the connections that are up to date afterwards, and closes the others.
-    async fn begin_all(&mut self, connections: Vec<C::Connection>) -> Result<(), (CellName, Failure)> {
+    async fn begin_all(
+        &mut self,
+        connections: Vec<C::Connection>,
+        opening: Opening,
+    ) -> Result<(), (CellName, Failure)> {
         let (asker, mut asked) = (&self.asker(), Vec::new());
         for mut branch in connections {
             self.cells.enlist(&mut branch);
-            let queries = sync::open(&mut turn_on(self.cells, &mut branch));
+            let turn = &mut turn_on(self.cells, &mut branch);
+            let queries = match opening {
+                Opening::Branch => sync::open(turn),
+                Opening::Connection => handover::lend(&mut turn.binding).map(|sql| [sql, String::new()]),
+            };
             asked.push(async move { (begin(asker, &mut branch, queries).await, branch) });
         }
         let mut outcome = Ok(());
         for (answer, branch) in join_all(asked).await {
             match answer {
                 Ok(rows) => {
-                    super::note_begin(self.host, &branch, &rows);
+                    if opening == Opening::Branch {
+                        super::note_begin(self.host, &branch, &rows);
+                    }
                     self.ledger.snapshots.clear();
                     self.connections.parked.push(branch);
                 }
@@ -143,9 +173,9 @@ async fn begin(
     branch: &mut impl Connection,
     queries: Option<[String; 2]>,
 ) -> Result<Vec<Row>, Failure> {
-    let [handover, begin] = queries.ok_or(Failure::Lost)?;
-    if !handover.is_empty() {
-        asker.ask(branch, &[&handover]).await?;
+    let mut rows = Vec::new();
+    for sql in queries.ok_or(Failure::Lost)?.iter().filter(|sql| !sql.is_empty()) {
+        rows = asker.ask(branch, &[sql]).await?;
     }
-    asker.ask(branch, &[&begin]).await
+    Ok(rows)
 }

@@ -8,6 +8,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_twophase::WriterRequest;
 
 use crate::branches::ask::{Asker, Failure, all_or_worst};
+use crate::branches::join::Opening;
 use crate::branches::{Branches, turn_on};
 use crate::distributed::sync;
 use crate::distributed::sync::Begin;
@@ -67,7 +68,7 @@ async fn batch(branches: &mut Branches<'_, impl Cells>, batch: &str, cells: &[Ce
     branches.read_first(Begin::Plain).await?;
     let followers = BTreeSet::from_iter(cells.iter().copied());
     branches
-        .join_each(&followers)
+        .join_each(&followers, Opening::Branch)
         .await
         .map_err(|(cell, why)| why.in_cell(cell))?;
     for cell in followers.iter().copied().chain([CellName::MAIN]) {

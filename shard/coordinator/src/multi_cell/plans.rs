@@ -1,39 +1,33 @@
 //! Gets a statement its plan. The first branch says each time what its names mean, so a plan is never older than they are.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use synapse_shard_classify::Catalog;
 use synapse_shard_planner::{Depth, Facts, Form, Gathered, Plan, Reading, Refusal, Spreads, Wanted};
-use synapse_shard_relay::wire::{FromServer, Response, values};
+use synapse_shard_relay::wire::{FromServer, Response, put, values};
 use synapse_shard_relay::{Bound, InternalExchange, Keep, Problem, Relay, Results, internal};
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
 use crate::decide::is_utf8;
 use crate::distributed::changes_session;
-use crate::lock;
 use crate::multi_cell::Query;
+use crate::multi_cell::recent::Recent;
 use crate::multi_cell::run::{Run, firsts, messages, refused};
+use crate::multi_cell::short::history::History;
 use crate::port::{Cells, Host};
 use crate::routing::Isolation;
 
-/// The size of one generation of plans.
-const GENERATION_BYTES: usize = 4 << 20;
 /// A plan has its statement's text about so many times.
-const TEXTS_IN_PLAN: usize = 6;
+pub(super) const TEXTS_IN_PLAN: usize = 6;
 /// What the catalogue may say of one statement.
 const FACTS_BYTES_MAX: usize = 16 << 20;
 
-/// The plans of all sessions, in two generations. What nobody has used for a whole generation goes.
+/// The plans of all sessions.
 #[derive(Default)]
-pub struct Plans(Mutex<Generations>);
-
-#[derive(Default)]
-struct Generations {
-    young: HashMap<blake3::Hash, Arc<Known>>,
-    old: HashMap<blake3::Hash, Arc<Known>>,
-    young_bytes: usize,
+pub struct Plans {
+    known: Recent<Known>,
+    pub(super) histories: Recent<History>,
 }
 
 struct Known {
@@ -41,29 +35,6 @@ struct Known {
     /// The digest of the answer that it was made for.
     facts: blake3::Hash,
     plan: Arc<Plan>,
-    bytes: usize,
-}
-
-impl Plans {
-    fn get(&self, key: blake3::Hash) -> Option<Arc<Known>> {
-        let (young, old) = {
-            let mut all = lock(&self.0);
-            (all.young.get(&key).cloned(), all.old.remove(&key))
-        };
-        if let (None, Some(known)) = (&young, &old) {
-            self.put(key, Arc::clone(known));
-        }
-        young.or(old)
-    }
-
-    fn put(&self, key: blake3::Hash, known: Arc<Known>) {
-        let mut all = lock(&self.0);
-        if all.young_bytes >= GENERATION_BYTES {
-            (all.old, all.young_bytes) = (std::mem::take(&mut all.young), 0);
-        }
-        all.young_bytes += known.bytes;
-        all.young.insert(key, known);
-    }
 }
 
 impl From<Refusal> for Failure {
@@ -106,6 +77,22 @@ fn columns(answer: &InternalExchange) -> Vec<Vec<(&[u8], u32)>> {
         .collect()
 }
 
+/// All that a plan depends on, besides the server's answer. `version` is that of the catalogue.
+pub(super) fn key(
+    branches: &mut Branches<'_, impl Cells>,
+    statement: &Bound,
+    version: u64,
+    reading: Reading,
+) -> blake3::Hasher {
+    let (meaning, isolation) = (branches.relay().meaning(), branches.state().isolation());
+    let session = format!("\0{version} {meaning} {isolation:?} {reading:?} {:?} ", statement.types);
+    let (user, mut key) = (branches.cells.startup().get("user"), blake3::Hasher::new());
+    for part in [user.unwrap_or_default(), session.as_bytes(), &statement.sql, b"\0"] {
+        key.update(part);
+    }
+    key
+}
+
 pub(super) async fn plan(
     branches: &mut Branches<'_, impl Cells>,
     mut query: Query,
@@ -113,22 +100,10 @@ pub(super) async fn plan(
 ) -> Result<Run, Failure> {
     let (host, first_cell) = (branches.host, branches.first());
     let (sql, (version, catalog)) = (readable(&query.bound.sql, branches.relay())?, host.catalog());
-    let (meaning, isolation) = (branches.relay().meaning(), branches.state().isolation());
-    let key = format!(
-        "{version} {meaning} {isolation:?} {reading:?} {:?} {sql}",
-        query.bound.types
-    );
-    let key = blake3::hash(
-        &[
-            branches.cells.startup().get("user").unwrap_or_default(),
-            b"\0",
-            key.as_bytes(),
-        ]
-        .concat(),
-    );
+    let key = key(branches, &query.bound, version, reading).finalize();
     // Such a session's functions may be other ones than those of the catalogue.
     let is_shared = !branches.distributed().broadcasting.has_begun() && !branches.turn().binding.is_bound();
-    let known = host.plans().get(key).filter(|_| is_shared);
+    let known = host.plans().known.get(key).filter(|_| is_shared);
     let mut wanted = match (&known, Arc::clone(&sql)) {
         (Some(known), _) => known.wanted.clone(),
         (None, sql) => off_thread(branches.host, move || Wanted::of(&sql)).await?,
@@ -140,7 +115,13 @@ pub(super) async fn plan(
     let mut asked = InternalExchange::keeping(Keep::Messages(Arc::clone(&room)));
     asked.has_clients_text = true;
     let answer = branches.answers(vec![(first_cell, asked)]).await?.remove(0);
-    let columns = hear_description(branches.relay(), &mut query, &answer)?;
+    let from_parameters =
+        Response::all(&answer.messages).skip_while(|message| message.tag != FromServer::ParameterDescription);
+    let mut description = Vec::new();
+    for message in from_parameters.take(2) {
+        put(&mut description, message.tag, &[message.body]);
+    }
+    let columns = hear_description(branches.relay(), &mut query, &description)?;
     if let Some(trial) = wanted.trial() {
         ask_first(branches, &Bound::of(trial, &[])).await?;
     }
@@ -156,10 +137,9 @@ pub(super) async fn plan(
                 wanted,
                 facts: blake3::hash(&said),
                 plan: Arc::clone(&plan),
-                bytes,
             };
             if is_shared {
-                host.plans().put(key, Arc::new(known));
+                host.plans().known.put(key, Arc::new(known), bytes);
             }
             plan
         }
@@ -169,21 +149,28 @@ pub(super) async fn plan(
         query,
         plan,
         columns,
+        description,
         gathered: Gathered::default(),
         room,
+        kept: None,
     })
 }
 
 /// Gives the statement the types of all its parameters. Returns its columns.
-fn hear_description(
+pub(super) fn hear_description(
     relay: &mut Relay,
     query: &mut Query,
-    answer: &InternalExchange,
+    description: &[u8],
 ) -> Result<Option<Vec<u8>>, Failure> {
-    let mut all = Response::all(&answer.messages).skip_while(|message| message.tag != FromServer::ParameterDescription);
+    let mut all = Response::all(description);
     let (Some(parameters), Some(rows)) = (all.next(), all.next()) else {
         return Err(Failure::Lost);
     };
+    // No server binds the client's own statement, and so none says that its columns have changed.
+    let known = query.shape.as_ref().and_then(|shape| shape.get());
+    if let Some(problem) = known.and_then(|known| known.change_in(parameters, rows)) {
+        return Err(Failure::Refused(problem));
+    }
     query.bound.types = relay.hear_parameters(parameters);
     if !query.bound.is_whole() && query.portal.is_none() && query.verdict.route.iter().any(|route| route.is_explain) {
         let what = "EXPLAIN needs several cells, and has parameters without values";

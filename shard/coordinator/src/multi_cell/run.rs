@@ -18,7 +18,7 @@ use crate::broadcast::LOCK_BROADCASTS;
 use crate::dispatcher::Turn;
 use crate::distributed::sync::Begin;
 use crate::distributed::{changes_session, sync};
-use crate::multi_cell::{Answered, FinalQuery, Query, Reads, explain, plans, snapshots, stages, stream};
+use crate::multi_cell::{Answered, FinalQuery, Query, Reads, explain, plans, short, snapshots, stages, stream};
 use crate::port::{Access, Cells, Connection, Counted, Host};
 use crate::routing::Isolation;
 
@@ -28,15 +28,23 @@ pub(super) struct Run {
     pub(super) plan: Arc<Plan>,
     /// The body of its `RowDescription`, for the client.
     pub(super) columns: Option<Vec<u8>>,
+    /// The server's messages that describe its parameters and its rows.
+    pub(super) description: Vec<u8>,
     pub(super) gathered: Gathered,
     pub(super) room: Arc<Room>,
+    /// If servers keep its texts prepared: a digest of all that these depend on.
+    pub(super) kept: Option<blake3::Hash>,
 }
 
 impl Run {
     /// A text of the plan, with the client's parameters and the rows that it reads.
     pub(super) fn bound(&self, printed: &Printed, results: Results) -> Bound {
         let further = Vec::from_iter(printed.parameters.iter().map(|column| self.gathered.get(*column)));
-        self.query.bound.with(&printed.sql, &further, results)
+        // A plan for any rows would not suit many.
+        let key = self.kept.filter(|_| !self.gathered.are_many());
+        let digest = key.map(|key| blake3::keyed_hash(key.as_bytes(), printed.sql.as_bytes()));
+        let id = digest.and_then(|digest| digest.as_bytes().first_chunk().copied().map(u128::from_le_bytes));
+        self.query.bound.with(&printed.sql, &further, results).kept_as(id)
     }
 
     pub(super) fn parameters(&self) -> usize {
@@ -98,8 +106,11 @@ pub(super) async fn rows_of_each(
 
 /// [`Task::MultiCellQuery`](crate::coordinator::Task::MultiCellQuery).
 pub(crate) async fn query(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result<(), Failure> {
+    if short::answer(branches, &query).await? {
+        return Ok(());
+    }
     branches.park();
-    let answered = answer(branches, query).await;
+    let answered = Box::pin(answer(branches, query)).await;
     end(branches, answered.map(Some))
 }
 
@@ -256,7 +267,11 @@ async fn answer(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result
     Ok(Answered::Bound)
 }
 
-async fn final_query(branches: &mut Branches<'_, impl Cells>, run: &Run, cell: CellName) -> Result<Answered, Failure> {
+pub(super) async fn final_query(
+    branches: &mut Branches<'_, impl Cells>,
+    run: &Run,
+    cell: CellName,
+) -> Result<Answered, Failure> {
     let printed = run.plan.final_query(run.parameters(), Strays::None);
     if !printed.settings.is_empty() {
         stages::feed(branches, cell, run, &printed.settings)?;

@@ -43,7 +43,7 @@ pub(super) struct Assignment {
     /// The cells that read rows, if the order of their commits has to be proven.
     marked: BTreeSet<CellName>,
     believed: Believed,
-    read: ShardSet,
+    pub(super) read: ShardSet,
     written: ShardSet,
 }
 
@@ -60,6 +60,12 @@ impl Assignment {
     pub(super) fn fragments_in(&self, cell: CellName, plan: &Plan) -> Vec<usize> {
         let is_its = |at: &usize| plan.fragments[*at].site != Site::Session && self.of_fragments[*at].contains(&cell);
         (0..plan.fragments.len()).filter(is_its).collect()
+    }
+
+    /// Whether a cell has the shards that its pieces were printed for. One that was not counted on has none.
+    pub(super) fn believes(&self, seen: &Snapshot) -> bool {
+        let believed = self.believed.get(&seen.cell).copied();
+        believed.unwrap_or(belief(ShardSet::EMPTY, ShardSet::EMPTY)) == belief(seen.serves, seen.holds)
     }
 
     pub(super) fn strays(&self, cell: CellName) -> Strays {
@@ -106,7 +112,7 @@ fn serving(believed: &Believed, shards: ShardSet) -> Vec<CellName> {
     serving.map(|(cell, _)| *cell).collect()
 }
 
-fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed) -> Assignment {
+pub(super) fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed) -> Assignment {
     let (plan, first_cell, limit) = (&run.plan, branches.first(), branches.host.limits().gather_bytes);
     let values = values_of(branches.relay(), &run.query.bound.arguments());
     let shards = |route: &Route| Demand::of(route, &values, Needs::default()).needs.shards;
@@ -282,7 +288,7 @@ pub(crate) async fn join_together(branches: &mut Branches<'_, impl Cells>, wante
 }
 
 /// The law **cells compute alike**, for a cell that has got its shards before they were compared.
-fn require_one_locale(branches: &Branches<'_, impl Cells>, assignment: &Assignment) -> Result<(), Failure> {
+pub(super) fn require_one_locale(branches: &Branches<'_, impl Cells>, assignment: &Assignment) -> Result<(), Failure> {
     let is_used = |cell: &CellName| assignment.answers.contains_key(cell) || assignment.of_stream.contains(cell);
     let mut used = branches
         .connections

@@ -7,7 +7,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
 use synapse_shard_planner::{FragmentColumn, Site, Strays};
 use synapse_shard_relay::wire::{FromServer, values};
-use synapse_shard_relay::{Bound, Results, Room, internal};
+use synapse_shard_relay::{Bound, InternalExchange, Results, Room, internal};
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
@@ -134,13 +134,19 @@ async fn take_rows(
         problem.message += &format!(" of {}", Vec::from_iter(tables).join(", "));
     }
     for ((_, fragments), answer) in asked.into_iter().zip(answers?) {
-        let row = messages(&answer, FromServer::DataRow).last().ok_or(Failure::Lost)?;
-        let columns = fragments.into_iter().flat_map(|fragment| {
-            (0..run.plan.fragments[fragment].columns).map(move |at| FragmentColumn { fragment, at })
-        });
-        for (column, array) in columns.zip(values(row.body)) {
-            run.gathered.add(column, array);
-        }
+        add_rows(run, fragments, &answer)?;
+    }
+    Ok(())
+}
+
+/// The last row of this answer has the arrays of these fragments.
+pub(super) fn add_rows(run: &mut Run, fragments: Vec<usize>, answer: &InternalExchange) -> Result<(), Failure> {
+    let row = messages(answer, FromServer::DataRow).last().ok_or(Failure::Lost)?;
+    let columns = fragments
+        .into_iter()
+        .flat_map(|fragment| (0..run.plan.fragments[fragment].columns).map(move |at| FragmentColumn { fragment, at }));
+    for (column, array) in columns.zip(values(row.body)) {
+        run.gathered.add(column, array);
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use synapse_shard_relay::wire::{FromClient, FromServer, Request, put, text};
 use synapse_shard_relay::{Backend, Guard, InternalExchange, Problem};
 
 use super::script::{World, Writer};
-use crate::{Access, Connection, Lost, Node};
+use crate::{Access, Connection, LastLook, Lost, Node};
 
 /// What the catalogue says of a statement that names only `a`.
 const MEANINGS: &str = r#"{"relations": [{"kind": "sharded", "key": "k", "key_type": "Integer", "schema": "public", "name": "a",
@@ -19,8 +19,13 @@ pub(super) struct Link {
     node: Writer,
     world: World,
     backend: Backend,
+    last_look: LastLook,
     status: u8,
     wrote: Wrote,
+    /// What its looks show: how many commits and changes of the schema there have been, and the digests.
+    commits: u64,
+    schema: u64,
+    digests: &'static str,
     /// The texts of statements and portals, by their kind and name.
     texts: HashMap<(u8, Vec<u8>), String>,
     /// What has run in the present round trip.
@@ -45,8 +50,12 @@ impl Link {
             node: world.node(cell),
             world: world.clone(),
             backend,
+            last_look: LastLook::default(),
             status: b'I',
             wrote: Wrote::Nothing,
+            commits: 0,
+            schema: 0,
+            digests: "",
             texts: HashMap::new(),
             ran: Vec::new(),
             answers: Vec::new(),
@@ -117,7 +126,9 @@ impl Link {
                     return self.fail("26000");
                 };
                 if name[0] == b'S' {
-                    self.answer(FromServer::ParameterDescription, &[0; 2]);
+                    // No transcript has more than one, which is an integer.
+                    let one = sql.contains("$1").then_some(&[0, 1, 0, 0, 0, 23][..]);
+                    self.answer(FromServer::ParameterDescription, one.unwrap_or(&[0; 2]));
                 }
                 match sql.starts_with("SELECT") {
                     true => self.describe("k"),
@@ -142,6 +153,9 @@ impl Link {
         let rule = self.world.take_rule(self.node.cell(), sql);
         self.ran
             .extend(brief(sql).map(|brief| rule.iter().fold(brief, |brief, rule| format!("{brief} <{rule}>"))));
+        if sql.contains("synapse.look(") {
+            self.go_on(rule.as_deref().unwrap_or_default());
+        }
         let verb = sql.split(' ').next().unwrap();
         let rows = match rule.as_deref().and_then(|rule| rule.split_once(' ')) {
             _ if self.status == b'E' && !matches!(verb, "ROLLBACK" | "COMMIT" | "PREPARE") => {
@@ -184,6 +198,14 @@ impl Link {
         }
     }
 
+    /// A rule can say what a look `shows`.
+    fn go_on(&mut self, rule: &str) {
+        let digests = if rule == "shows half of a commit" { "main 7" } else { "" };
+        self.commits +=
+            u64::from(rule.starts_with("shows a") || std::mem::replace(&mut self.digests, digests) != digests);
+        self.schema += u64::from(rule == "shows a new schema");
+    }
+
     /// What a server answers to the coordinator's own questions.
     fn usual_row(&self, sql: &str) -> Option<Vec<String>> {
         let row = |values: &[&str]| Some(values.iter().copied().map(String::from).collect());
@@ -193,10 +215,15 @@ impl Link {
             .find(|placement| placement.cell == self.node.cell())?
             .serves
             .bits();
+        let snapshot = format!("1|{serves}|{serves}|{serves}|");
         match (brief(sql)?.as_str(), self.wrote) {
             ("(settings)", _) => row(&["1.000000", "read committed", "off", "0"]),
             ("(meanings)", _) => row(&[MEANINGS]),
-            ("(snapshot)", _) => row(&[&format!("1|{serves}|{serves}|{serves}||")]),
+            ("(snapshot)", _) => row(&[&format!("{snapshot}|")]),
+            ("(look)", _) => row(&[
+                &format!("3:{}:", 3 + self.commits),
+                &format!("{}//{snapshot}{}|", self.schema, self.digests),
+            ]),
             ("(other_cells)", _) => row(&["b c"]),
             ("(may_prepare)", _) => row(&["t"]),
             _ if !sql.contains("pg_current_wal_insert_lsn") => None,
@@ -291,6 +318,10 @@ impl Connection for Link {
 
     fn backend(&mut self) -> &mut Backend {
         &mut self.backend
+    }
+
+    fn last_look(&mut self) -> &mut LastLook {
+        &mut self.last_look
     }
 
     fn send(&mut self, _: &mut Context<'_>) -> Result<(), Lost> {

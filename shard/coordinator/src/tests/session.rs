@@ -91,7 +91,7 @@ impl Session {
     /// What statements cost on connections that have run them before.
     fn cost_of(&mut self, sender: &str, statements: &str) -> Vec<String> {
         let mut lines = Vec::new();
-        for _ in 0..2 {
+        for _ in 0..3 {
             self.client.world.take_cost();
             lines = Vec::from_iter(
                 statements

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use synapse_shard_coordinator::LastLook;
 use synapse_shard_relay::wire::{FromClient, FromServer, HEADER, Response, header, put};
 use synapse_shard_relay::{Backend, Problem, Settings};
 use synapse_wal_client::Duplex;
@@ -43,6 +44,7 @@ pub(crate) struct Server {
     pub(crate) socket: Box<dyn Duplex>,
     /// What it has.
     pub(crate) backend: Backend,
+    pub(crate) last_look: LastLook,
     /// The parameters of its startup message. `RESET` goes back to them.
     pub(crate) startup: Settings,
     /// `None` without a [`Cap`](crate::pool::Cap).
@@ -66,6 +68,7 @@ impl Server {
         let mut server = Box::new(Server {
             socket,
             backend: Backend::opened(),
+            last_look: LastLook::default(),
             startup,
             slot: None,
             retires: Instant::now() + LIFE_MAX,
