@@ -7,7 +7,8 @@ use crate::cluster::Server;
 use crate::has;
 use crate::rounds::signal;
 
-const COUNT: &str = "SELECT count(*) FROM accounts";
+/// With `now()` it is never a short query, and begins a transaction in each cell.
+const COUNT: &str = "SELECT count(*) FROM accounts WHERE now() IS NOT NULL";
 const POOLED: &str = "FROM pg_stat_activity WHERE usename = 'app'";
 
 #[tokio::test]

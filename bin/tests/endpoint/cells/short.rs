@@ -53,7 +53,8 @@ async fn a_short_query_shows_one_state_of_the_present_schema() {
         it_follows_a_change_of_the_schema_at_once(&cluster),
         it_has_the_settings_of_its_session(&cluster),
         it_gives_all_rows_and_the_errors_of_one_server(&cluster),
-        it_can_be_cancelled(&cluster)
+        it_can_be_cancelled(&cluster),
+        it_replaces_dead_connections(&cluster)
     );
 }
 
@@ -166,4 +167,14 @@ async fn it_can_be_cancelled(cluster: &Cluster) {
     has(&client.read("Z").await, "E57014 ZI");
     drop(gate);
     has(&client.run(script).await, "(0)");
+}
+
+async fn it_replaces_dead_connections(cluster: &Cluster) {
+    let (mut client, script) = (cluster.client("n1").await, "Q SELECT count(*) FROM accounts");
+    until_short(cluster, &mut client, script).await;
+    let end_all = "SELECT bool_and(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity WHERE usename = 'app'";
+    assert_eq!(cluster.value("b1", end_all).await.as_deref(), Some("t"));
+    for _ in 0..3 {
+        has(&client.run(script).await, "(9)");
+    }
 }
