@@ -22,7 +22,7 @@ use synapse_engine_change::{ChangeSet, Relation, Transaction};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::{NodeKernel, lock};
-use synapse_engine_context::{parts, policy_rows};
+use synapse_engine_context::{clock, parts, policy_rows};
 use synapse_engine_identity::Stamp;
 use synapse_engine_journal::BlockBuilder;
 use synapse_engine_plan::PolicySet;
@@ -351,6 +351,9 @@ impl Capture {
             );
         }
         let now = self.shared.stream.clock.monotonic();
+        // A node without peers reads its own clock nowhere else. With an old reading no commit's time would be believed,
+        // and each commit would wait for an fsync of the journal.
+        kernel.own_clock(clock::now_hlc(), now);
         (kernel.stamp_local(committed.end_lsn, committed.commit_ts, now), false)
     }
 
