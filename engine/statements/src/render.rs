@@ -214,15 +214,33 @@ pub(crate) fn key_equals(table: &Table, columns: &[ColumnId], shape: &Shape, fir
     key_equals_of("t", table, columns, shape, first)
 }
 
+/// Plain equalities would leave the choice of an index to the table's statistics, and a wrong one takes quadratic time:
+///
+/// - If they call the table empty, the planner reads the whole index as the outer side of the join. It has no such plan
+///   for `ANY`.
+/// - If they call each tenant small, it takes an index of the first column alone. With that value twice it expects two rows
+///   there. It expects few rows of any range, so it finds only one in the key's index.
 fn key_equals_of(alias: &str, table: &Table, columns: &[ColumnId], shape: &Shape, first: usize) -> String {
     let mut sql = String::new();
-    for ((id, operator), collation) in table.key.iter().zip(&shape.operators).zip(&shape.collations) {
+    let parts = table.key.iter().zip(&shape.operators).zip(&shape.collations);
+    for (place, ((id, operator), collation)) in parts.enumerate() {
         let at = columns.iter().position(|c| c == id).map_or(0, |at| at + first);
         let separator = if sql.is_empty() { "" } else { " AND " };
         let column = escape_identifier(&table.at(*id).name);
         let value = compared(table, *id, at);
         let collate = collation.as_ref().map_or(String::new(), |c| format!(" COLLATE {c}"));
-        let _ = write!(sql, "{separator}{alias}.{column} {operator} {value}{collate}");
+        let (column, value) = (format!("{alias}.{column}"), value + &collate);
+        let _ = match (&shape.last, shape.leading == Some(place)) {
+            (None, true) => write!(sql, "{separator}{column} {operator} ANY (ARRAY[{value}])"),
+            (Some(_), true) => write!(sql, "{separator}{column} {operator} ANY (ARRAY[{value}, {value}])"),
+            (Some((last, [at_most, at_least])), false) if *last == place => {
+                write!(
+                    sql,
+                    "{separator}{column} {at_most} {value} AND {column} {at_least} {value}"
+                )
+            }
+            (Some(_) | None, false) => write!(sql, "{separator}{column} {operator} {value}"),
+        };
     }
     sql
 }

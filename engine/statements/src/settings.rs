@@ -46,6 +46,8 @@ pub(crate) const WRITER: &[(&str, &str)] = &[
     ("enable_mergejoin", "off"),
     ("enable_bitmapscan", "off"),
     ("enable_material", "off"),
+    // One row less to fetch outweighs the pages of a larger index.
+    ("cpu_tuple_cost", "10"),
     ("max_parallel_workers_per_gather", "0"),
     ("jit", "off"),
 ];

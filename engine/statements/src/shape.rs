@@ -17,6 +17,10 @@ pub(crate) struct Shape {
     pub(crate) operators: Vec<String>,
     /// For each key column the index's collation as SQL, where it is not the column's own.
     pub(crate) collations: Vec<Option<String>>,
+    /// The place in `Table::key` of the index's first column, if the index can be searched for an array of its values.
+    pub(crate) leading: Option<usize>,
+    /// If that is not its only column: the place of the last one, with its operators `<=` and `>=`.
+    pub(crate) last: Option<(usize, [String; 2])>,
     /// Whether `ON CONFLICT` must name the key: it fails on a deferrable constraint if it names nothing.
     pub(crate) deferrable: bool,
 }
@@ -27,7 +31,13 @@ pub(crate) struct Shape {
 pub(crate) const SQL: &str = "\
 SELECT i.indexrelid, a.attname::text, o.oprname::text, n.nspname::text,
   CASE WHEN co.oid <> a.attcollation THEN quote_ident(cn.nspname) || '.' || quote_ident(co.collname) END,
-  EXISTS (SELECT FROM pg_index d WHERE d.indrelid = i.indrelid AND NOT d.indimmediate)
+  EXISTS (SELECT FROM pg_index d WHERE d.indrelid = i.indrelid AND NOT d.indimmediate),
+  k.ord = 1 AND NOT i.indisexclusion AND EXISTS (SELECT FROM pg_type t
+    WHERE t.oid = a.atttypid AND t.typtype = 'b' AND t.typcategory <> 'A' AND t.typarray <> 0),
+  ARRAY(SELECT format('OPERATOR(%s.%s)', b.oprnamespace::regnamespace, b.oprname)
+    FROM pg_amop m JOIN pg_operator b ON b.oid = m.amopopr
+    WHERE (m.amopfamily, m.amoplefttype, m.amoprighttype) = (eq.opcfamily, eq.opcintype, eq.opcintype)
+      AND m.amopstrategy IN (2, 4) AND k.ord = i.indnkeyatts AND k.ord > 1 ORDER BY m.amopstrategy)
 FROM pg_index i
 JOIN pg_class c ON c.oid = i.indrelid
 JOIN pg_namespace cs ON cs.oid = c.relnamespace
@@ -72,10 +82,14 @@ impl Shape {
                 .filter_map(|id| index.iter().find(|part| part.column == table.at(*id).name))
                 .collect();
             if found.len() == table.key.len() && found.len() == index.len() {
+                let leading = found.iter().position(|part| part.leads);
+                let last = |(at, part): (usize, &&Part)| Some((at, part.bounds.clone().try_into().ok()?));
                 return Ok(Shape {
                     index: index[0].index,
                     operators: found.iter().map(|part| part.operator.clone()).collect(),
                     collations: found.iter().map(|part| part.collation.clone()).collect(),
+                    leading,
+                    last: leading.and(found.iter().enumerate().find_map(last)),
                     deferrable: index.iter().any(|part| part.deferrable),
                 });
             }
@@ -93,6 +107,8 @@ impl Shape {
             index: 0,
             operators: Vec::new(),
             collations: Vec::new(),
+            leading: None,
+            last: None,
             deferrable: false,
         }
     }
@@ -104,6 +120,8 @@ impl Shape {
             index: 1,
             operators: vec!["OPERATOR(\"pg_catalog\".=)".to_owned(); columns],
             collations: vec![None; columns],
+            leading: None,
+            last: None,
             deferrable: false,
         }
     }
@@ -116,6 +134,8 @@ struct Part {
     operator: String,
     collation: Option<String>,
     deferrable: bool,
+    leads: bool,
+    bounds: Vec<String>,
 }
 
 impl Part {
@@ -127,6 +147,8 @@ impl Part {
             operator: format!("OPERATOR({}.{operator})", escape_identifier(&schema)),
             collation: row.try_get(4)?,
             deferrable: row.try_get(5)?,
+            leads: row.try_get(6)?,
+            bounds: row.try_get(7)?,
         })
     }
 }

@@ -35,6 +35,7 @@ SET xmloption = content SET transform_null_equals = off SET extra_float_digits =
 SET default_tablespace = '' SET default_table_access_method = heap SET default_toast_compression = pglz
 SET default_text_search_config = 'pg_catalog.simple' SET lc_monetary = 'C' SET check_function_bodies = off
 SET row_security = on SET enable_seqscan = on SET enable_hashjoin = on SET enable_mergejoin = on
+SET cpu_tuple_cost = 0.01
 SET enable_bitmapscan = on SET enable_material = on SET plan_cache_mode = auto SET lc_numeric = 'C'
 SET lc_time = 'C' SET timezone_abbreviations = 'Default' SET xmlbinary = base64 SET quote_all_identifiers = off
 AS $$

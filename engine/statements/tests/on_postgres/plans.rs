@@ -101,3 +101,44 @@ async fn a_first_batch_of_many_steps_and_rows_prepares_and_does_not_stall() {
     assert_eq!((done.rows_guarded, done.dropouts.len()), (20_000, 0));
     transaction.commit().await.unwrap();
 }
+
+/// Updates and deletes one row. Returns how many entries of indexes that has read.
+async fn entries_read(setup: &str, row: &[&str]) -> u32 {
+    let (server, client, t) = with_table(setup).await;
+    let (above, mut session) = (horizon(&client).await, session(&server, "postgres").await);
+    let row = [Vec::from_iter(row.iter().map(|value| Value::Text(value.as_bytes())))];
+    let mut transaction = begin(&mut session, &client, 1, Some(above)).await;
+    for step in [Step::Update(rows(&t, &row)), Step::Delete(keys(&t, &row))] {
+        let done = transaction.execute(&batch(vec![step]), &HashMap::new()).await.unwrap();
+        assert_eq!((done.rows_guarded, done.dropouts.len()), (1, 0));
+    }
+    transaction.commit().await.unwrap();
+    drop(session);
+    // A backend reports its statistics when it ends.
+    let alive = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'synapse'";
+    let read = "SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = 't'";
+    while answer(&client, alive).await != "0" || answer(&client, read).await == "0" {
+        tokio::task::yield_now().await;
+    }
+    answer(&client, read).await.parse().unwrap()
+}
+
+#[tokio::test]
+async fn statistics_that_call_a_table_empty_do_not_have_its_index_read_through() {
+    // ANALYZE leaves these if it runs while the first rows are being loaded.
+    let setup = "CREATE TABLE t (id int PRIMARY KEY, a text) WITH (autovacuum_enabled = false);
+        INSERT INTO t SELECT i, 'old' FROM generate_series(1, 2000) i;
+        UPDATE pg_class SET reltuples = 0, relpages = 9 WHERE oid = 't'::regclass";
+    let read = entries_read(setup, &["7", "new"]).await;
+    assert!(read < 10, "{read} entries were read");
+}
+
+#[tokio::test]
+async fn the_rows_of_a_large_tenant_among_small_ones_are_found_by_the_whole_key() {
+    let setup =
+        "CREATE TABLE t (tenant int, id bigint, a text, PRIMARY KEY (tenant, id)) WITH (autovacuum_enabled = false);
+        CREATE INDEX ON t (tenant); INSERT INTO t SELECT i, 0, 'old' FROM generate_series(2, 20000) i; ANALYZE t;
+        INSERT INTO t SELECT 1, i, 'old' FROM generate_series(1, 2000) i";
+    let read = entries_read(setup, &["1", "7", "new"]).await;
+    assert!(read < 10, "{read} entries were read");
+}

@@ -7,8 +7,8 @@ use crate::tables::Tables;
 use crate::tables::changes::{Rows, Step};
 
 /// The statistics do not know of the rows that have just come.
-const BY_INDEX: &str =
-    "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
+const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; \
+    SET LOCAL cpu_tuple_cost = 10";
 
 /// In the session's open transaction.
 pub(crate) async fn write(session: &Client, tables: &Tables, rows: Rows) -> Result<(), Error> {
