@@ -327,10 +327,7 @@ impl Capture {
 
     fn stamp(&mut self, committed: &Committed, term: Option<u64>) -> (Stamped, bool) {
         if term.is_some() {
-            self.shared
-                .stream
-                .provisional
-                .store(committed.end_lsn.0, Ordering::SeqCst);
+            self.shared.stream.note_provisional(committed.xid, committed.end_lsn);
         }
         let mut kernel = lock(&self.kernel);
         while self

@@ -1,16 +1,20 @@
 //! This node's own stream, as far as it has been read.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use synapse_engine_journal::DiskOverflow;
 use synapse_engine_replication::Kernel;
-use synapse_wal_types::Lsn;
+use synapse_wal_types::{Lsn, Xid};
 use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::lock_order::UNPOISONED;
 use crate::lock_order::{Level, Ordered};
+
+/// So many provisional commits can be found by their ids. Few come between a commit and the question for it.
+const RECENT_MAX: usize = 256;
 
 /// The kernel as the daemon runs it.
 pub type NodeKernel = Kernel<DiskOverflow>;
@@ -38,6 +42,8 @@ pub struct Stream {
     pub provisional: AtomicU64,
     /// The clock that measures pauses.
     pub clock: Clock,
+    /// The ids and positions of the last provisional commits.
+    recent: Mutex<VecDeque<(Xid, Lsn)>>,
     kernel: RwLock<Option<Arc<Mutex<NodeKernel>>>>,
 }
 
@@ -63,8 +69,23 @@ impl Stream {
             server_run: AtomicU64::new(0),
             provisional: AtomicU64::new(0),
             clock: Clock::start(),
+            recent: Mutex::default(),
             kernel: RwLock::default(),
         }
+    }
+
+    /// Capture has read a provisional commit.
+    pub fn note_provisional(&self, xid: Xid, end: Lsn) {
+        self.provisional.store(end.0, Ordering::SeqCst);
+        let mut recent = self.recent.lock().expect(UNPOISONED);
+        recent.truncate(RECENT_MAX - 1);
+        recent.push_front((xid, end));
+    }
+
+    /// The position of a provisional commit, if capture has just read it.
+    pub fn position_of(&self, xid: Xid) -> Option<Lsn> {
+        let recent = self.recent.lock().expect(UNPOISONED);
+        recent.iter().find(|(known, _)| *known == xid).map(|(_, end)| *end)
     }
 
     /// The kernel of the running generation. `None` between generations.

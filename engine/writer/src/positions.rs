@@ -95,7 +95,13 @@ impl Positions {
     /// # Errors
     /// When the server cannot be read.
     pub async fn until_quorum_has_all(&self) -> Result<(), Error> {
-        let (last, mut held) = (self.committed().await?.get(self.local.shared.me), self.held.subscribe());
+        let last = self.committed().await?.get(self.local.shared.me);
+        self.until_quorum_has(last).await
+    }
+
+    /// Waits until a quorum has this node's transaction at `last`, and so all before it.
+    pub(crate) async fn until_quorum_has(&self, last: Lsn) -> Result<(), Error> {
+        let mut held = self.held.subscribe();
         let reached = held.wait_for(|held| *held >= last).await.map(drop);
         reached.map_err(|_| Error::Stopping)
     }

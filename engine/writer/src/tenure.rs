@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synapse_shard_control::Gate;
 use synapse_wal_retry::poll;
+use synapse_wal_types::Xid;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -14,8 +15,8 @@ use crate::host::FailoverHost;
 
 /// How often a commit looks whether a lapsed lease has been renewed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const MARK: &str =
-    "SELECT synapse.provisional(false) WHERE set_config('synchronous_commit', 'remote_write', true) IS NOT NULL";
+const MARK: &str = "SELECT synapse.provisional(false), pg_current_xact_id_if_assigned()::xid::text::oid \
+    WHERE set_config('synchronous_commit', 'remote_write', true) IS NOT NULL";
 
 /// This node as the writer, until its gate shuts.
 #[derive(Clone, Debug)]
@@ -102,13 +103,17 @@ impl Tenure {
     async fn commit_with_quorum(&self, session: &Client) -> Result<(), Error> {
         // A handover waits for it as for a connection.
         let _admitted = Arc::clone(&self.gate).admit_commit().ok_or_else(|| self.over())?;
-        if !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
+        let marked = session.query_typed_one(MARK, &[]).await?;
+        if !marked.try_get::<_, bool>(0)? {
             return Err(self.over());
         }
         poll("the writer lease", POLL_INTERVAL, || async { self.gate.is_held() }).await;
         session.batch_execute("COMMIT").await?;
         // The server's own wait proves nothing: a cancel ends it with a mere warning.
-        self.host.positions.until_quorum_has_all().await
+        match self.host.local.shared.stream.position_of(Xid(marked.try_get(1)?)) {
+            Some(end) => self.host.positions.until_quorum_has(end).await,
+            None => self.host.positions.until_quorum_has_all().await,
+        }
     }
 
     fn over(&self) -> Error {

@@ -14,8 +14,8 @@ use synapse_wal_client::{LogicalStart, Stream, Streaming};
 use synapse_wal_types::{Lsn, SlotName};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::Client;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Statement};
 
 use crate::commits::carrier::Carriers;
 use crate::commits::reader::{Piece, Reader, Refusal};
@@ -31,6 +31,13 @@ const COMMIT_BYTES: usize = 1 << 20;
 /// So many pieces wait for the next commit.
 const PIECES_MAX: usize = 32;
 const INSERT: &str = "INSERT INTO synapse.parts SELECT * FROM unnest($1, $2, $3, $4, $5)";
+const COLUMNS: [Type; 5] = [
+    Type::INT8_ARRAY,
+    Type::INT4_ARRAY,
+    Type::TEXT_ARRAY,
+    Type::BOOL_ARRAY,
+    Type::BYTEA_ARRAY,
+];
 
 #[derive(Debug)]
 pub(super) struct Store {
@@ -193,6 +200,8 @@ impl Store {
     /// A branch that lacks pieces is harmless: its deciding cell does not commit.
     async fn write(&self, mut waiting: mpsc::Receiver<Piece>) -> Result<(), Error> {
         let (session, mut pieces) = (self.node.session().await?, Vec::<Piece>::new());
+        let prepared = async { Ok(session.prepare_typed(INSERT, &COLUMNS).await?) };
+        let insert = self.node.briefly(prepared).await?;
         while let Some(first) = waiting.recv().await {
             let mut bytes = first.changes.len();
             pieces.push(first);
@@ -200,7 +209,7 @@ impl Store {
                 bytes += next.changes.len();
                 pieces.push(next);
             }
-            self.node.briefly(self.insert(&session, &pieces)).await?;
+            self.node.briefly(self.insert(&session, &insert, &pieces)).await?;
             self.state.send_modify(|state| {
                 if let State::Reading { done, .. } = state {
                     let outcome = |piece: Piece| Some((piece.branch.id, (piece.outcome?, Instant::now())));
@@ -211,7 +220,7 @@ impl Store {
         Ok(())
     }
 
-    async fn insert(&self, session: &Client, pieces: &[Piece]) -> Result<(), Error> {
+    async fn insert(&self, session: &Client, insert: &Statement, pieces: &[Piece]) -> Result<(), Error> {
         // What this cell decides itself needs no later writer.
         let pieces = Vec::from_iter(
             pieces
@@ -226,14 +235,13 @@ impl Store {
         let deciding_cells = Vec::from_iter(pieces.iter().map(|piece| piece.branch.deciding_cell.as_str()));
         let finals = Vec::from_iter(pieces.iter().map(|piece| piece.branch.kind.is_final()));
         let changes = Vec::from_iter(pieces.iter().map(|piece| &piece.changes[..]));
-        let columns = [
-            (&ids as _, Type::INT8_ARRAY),
-            (&numbers as _, Type::INT4_ARRAY),
-            (&deciding_cells as _, Type::TEXT_ARRAY),
-            (&finals as _, Type::BOOL_ARRAY),
-            (&changes as _, Type::BYTEA_ARRAY),
-        ];
-        tokio::try_join!(biased; session.batch_execute("BEGIN"), session.execute_typed(INSERT, &columns))?;
-        Ok(self.tenure.commit(session).await?)
+        let columns: [&(dyn ToSql + Sync); 5] = [&ids, &numbers, &deciding_cells, &finals, &changes];
+        // The first statement of the commit goes out with these two, and fails if they do.
+        let written = async {
+            tokio::try_join!(biased; session.batch_execute("BEGIN"), session.execute(insert, &columns))?;
+            Ok::<_, Error>(())
+        };
+        let committed = async { Ok(self.tenure.commit(session).await?) };
+        tokio::try_join!(biased; written, committed).map(drop)
     }
 }
