@@ -139,16 +139,24 @@ impl Subset {
         pages.map_err(Error::doing("look for rows"))
     }
 
-    /// Deletes the rows on these pages. Returns how many there were.
+    /// Deletes up to `limit` rows on these pages. Returns the page on which to go on.
+    ///
+    /// The server need not find the rows in the order of their pages. So the caller has to look for rows that are left.
     ///
     /// # Errors
     /// What the server says.
-    pub async fn delete_on(&self, client: &Client, Range { start, end }: Range<u32>) -> Result<u64> {
+    pub async fn delete_on(&self, client: &Client, Range { start, end }: Range<u32>, limit: u32) -> Result<u32> {
         let sql = format!(
-            "DELETE {} AND ctid >= '({start},0)' AND ctid < '({end},0)'",
+            "WITH gone AS (DELETE FROM ONLY {} WHERE ctid = ANY (ARRAY(\
+                 SELECT ctid {} AND ctid >= '({start},0)' AND ctid < '({end},0)' LIMIT {limit})) RETURNING ctid) \
+             SELECT CASE WHEN count(*) < {limit} THEN {end} ELSE (max(ctid)::text::point)[0]::int8 END::oid FROM gone",
+            relation(&self.table),
             self.from()
         );
-        self.write(client, &sql, &[]).await
+        act_as_owner(client, &self.table, Until::Commit).await?;
+        let next = client.query_typed_one(&sql, &[]).await.and_then(|row| row.try_get(0));
+        let next = next.map_err(Error::doing("change rows"))?;
+        act_as_ourselves(client, Until::Commit).await.map(|()| next)
     }
 
     async fn write(&self, client: &Client, sql: &str, parameters: &[Typed<'_>]) -> Result<u64> {

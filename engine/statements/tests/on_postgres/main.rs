@@ -30,6 +30,8 @@ mod plans;
 #[cfg(test)]
 mod steps;
 #[cfg(test)]
+mod subsets;
+#[cfg(test)]
 mod trouble;
 #[cfg(test)]
 mod types;

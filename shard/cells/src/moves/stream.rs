@@ -21,7 +21,7 @@ use crate::tables::decoder::Decoder;
 use crate::tables::{self, Tables};
 
 /// Commits stall behind a large transaction, so the target writes about this much in one.
-const COPY_BYTES: usize = 256 << 10;
+const COPY_BYTES: usize = 64 << 10;
 /// A pause begins when few such pieces are left.
 const CHANGES_BYTES: usize = 128 << 10;
 

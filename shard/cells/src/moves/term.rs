@@ -37,10 +37,12 @@ const STAGE_MAX: Duration = Duration::from_secs(10);
 const INHERITED_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const OPEN_BRANCHES: &str = "SELECT id FROM synapse.distributed_transactions WHERE coalesce(id = ANY ($1), true)";
-/// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
-const DELETE_PAGES: u32 = 32;
+/// One transaction deletes so many rows. The cell's other commits wait while capture reads it.
+const DELETE_ROWS: u32 = 500;
+/// It looks for them on so many pages, because it holds a snapshot and a lock on the placement.
+const DELETE_PAGES: u32 = 8_192;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
-const PACE: (u32, Duration) = (32, Duration::from_secs(2));
+const PACE: (u32, Duration) = (128, Duration::from_secs(2));
 
 /// Why a step of a move has failed.
 #[derive(Debug, thiserror::Error)]
@@ -217,12 +219,11 @@ impl Term {
         for table in Tables::of_cell(&self.node, shards).await?.0.values() {
             let pages = table.pages(&self.node).await?;
             has_found |= pages.is_some();
-            for first in (0..pages.unwrap_or(0)).step_by(DELETE_PAGES as usize) {
+            let mut page = 0;
+            while page < pages.unwrap_or(0) {
                 let (session, _) = self.begin(version).await?;
-                table
-                    .rows
-                    .delete_on(&session, first..first.saturating_add(DELETE_PAGES))
-                    .await?;
+                let next = page..page.saturating_add(DELETE_PAGES);
+                page = table.rows.delete_on(&session, next, DELETE_ROWS).await?;
                 self.commit(session).await?;
                 self.pace(&mut transactions).await;
             }
