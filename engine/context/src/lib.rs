@@ -23,6 +23,7 @@ pub mod clock;
 pub mod endpoint_status;
 mod files;
 pub mod growth;
+pub mod idle;
 mod lock_order;
 pub mod sql;
 pub mod telemetry;

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::computing::{Computing, refusal};
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{CellName, Origin};
 use synapse_wal_retry::Failures;
@@ -230,7 +231,7 @@ impl Membership {
                     sleep(RETRY_DELAY).await;
                 }
             }
-            sleep(FOLLOW_INTERVAL).await;
+            next_tick(FOLLOW_INTERVAL).await;
         }
     }
 

@@ -14,6 +14,7 @@ use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::{Command, State};
 use synapse_engine_context::config::Config;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
@@ -296,7 +297,7 @@ impl Membership {
             tokio::select! {
                 _ = opened.changed() => {}
                 _ = states.changed() => {}
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = next_tick(POLL_INTERVAL) => {}
             }
         }
     }
@@ -389,10 +390,8 @@ impl Membership {
 
     /// Keeps track of who is alive.
     async fn watch_nodes(&self) {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
+            next_tick(TICK).await;
             let linked = self.post.linked();
             let health = {
                 let mut presence = self.presence();

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::succession::{majority, reached_by};
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
@@ -239,7 +240,7 @@ impl Membership {
         let (writer, cell, mut before_term) = (self.shared.me, self.shared.cell(), self.past.began);
         let mut failures = Failures::to("note how far this cell has come").if_lasting();
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             if !self.has_cells() || self.lacking().is_some() {
                 continue;
             }

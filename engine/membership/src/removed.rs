@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_cluster::State;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_identity::Origin;
 use synapse_engine_metadata::Metadata;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::founding::removal;
 use crate::membership::Membership;
@@ -22,7 +23,7 @@ impl Membership {
     pub(crate) async fn watch_removal(&self) {
         let mut confirmed = BTreeMap::<Origin, Instant>::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             let (mut peers, state) = (self.post.linked(), self.state());
             let valid = CONFIRMED_FOR / if self.leader().is_some() { 1 } else { 5 };
             confirmed.retain(|peer, at| peers.contains(peer) && at.elapsed() < valid);

@@ -14,6 +14,7 @@ use synapse_engine_capture::confirm;
 use synapse_engine_context::clock;
 use synapse_engine_context::damage;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::logs::OwnProgress;
 use synapse_engine_context::policy_rows::{self, PolicyRow};
 use synapse_engine_context::server::Phase;
@@ -206,7 +207,7 @@ async fn apply(
 /// Ends the generation when the disk takes no more registers. That frees their memory and their files.
 async fn until_registers_do_not_fit(kernel: Arc<Mutex<NodeKernel>>) -> Result<(), Error> {
     loop {
-        tokio::time::sleep(REGISTERS_INTERVAL).await;
+        next_tick(REGISTERS_INTERVAL).await;
         lock(&kernel).registers().overflow().check()?;
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::sql;
 use synapse_engine_membership::View;
 use synapse_wal_retry::Failures;
@@ -42,7 +43,7 @@ async fn keep(daemon: &Daemon) {
         if written.as_ref() != Some(&view) && failures.note(write(daemon, &view).await).is_some() {
             written = Some(view);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

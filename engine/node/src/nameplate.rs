@@ -8,6 +8,7 @@ use synapse_backup_store::{Error as StoreError, Store};
 use synapse_engine_context::clock::now;
 use synapse_engine_context::config::ArchiveSection;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::outline::Outline;
 use synapse_engine_context::sql;
 use synapse_wal_retry::Failures;
@@ -90,7 +91,7 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
                     None => sleep(RETRY_DELAY).await,
                 }
             }
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
         }
     };
     daemon.shared.shutdown.run_until_cancelled(keep).await.unwrap_or(Ok(()))

@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_capture::Heard;
 use synapse_engine_context::check::wanted;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
@@ -159,7 +160,7 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<Infallible, Er
         due = Instant::now() + rest;
         tokio::select! {
             () = sequences.heard.numbered.more() => {}
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = next_tick(POLL_INTERVAL) => {}
         }
     }
 }

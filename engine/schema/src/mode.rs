@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::schema::{Mode, Question, Reply};
 use synapse_engine_context::server::Phase;
 use synapse_engine_context::state::Join;
@@ -123,7 +124,7 @@ impl Changes {
                     }
                 }
             }
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
         }
     }
 

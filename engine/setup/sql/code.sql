@@ -43,22 +43,34 @@ BEGIN
     END IF;
 END $$;
 
+-- Whether the server has written WAL since this session's last call. The daemon's waiting functions look less often on
+-- a server that has not.
+CREATE OR REPLACE FUNCTION synapse.has_wal_grown() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_before text := synapse.noted('wal_end', '');
+BEGIN
+    RETURN set_config('synapse.ddl_wal_end', pg_current_wal_insert_lsn()::text, false) <> v_before;
+END $$;
+
 -- For the daemon: whether code is about to commit. It returns when that is not p_was, or after a quarter of a second.
 -- It takes the lock `cached_catalog` when the last such transaction has ended.
 CREATE OR REPLACE FUNCTION synapse.await_code(p_was boolean) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    v_rounds  integer := CASE WHEN synapse.has_wal_grown() OR p_was THEN 12 ELSE 4 END;
     v_changes boolean;
 BEGIN
-    FOR v_round IN 1 .. 12 LOOP
+    FOR v_round IN 1 .. v_rounds LOOP
         v_changes := NOT pg_try_advisory_lock({lock new_code});
         IF NOT v_changes THEN
             v_changes := CASE WHEN p_was THEN NOT pg_try_advisory_lock({lock cached_catalog}) ELSE false END;
             PERFORM pg_advisory_unlock({lock new_code});
         END IF;
         EXIT WHEN v_changes <> p_was;
-        PERFORM pg_sleep(0.02);
+        PERFORM pg_sleep(0.24 / v_rounds);
     END LOOP;
     RETURN v_changes;
 END $$;

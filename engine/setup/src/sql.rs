@@ -132,7 +132,7 @@ const DDL: [&str; 23] = [
 const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
 /// What the daemon calls of them, and for the writer.
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
-    synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
+    synapse.await_ddl, synapse.has_wal_grown, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use synapse_engine_context::idle::next_tick;
 use synapse_wal_retry::Failures;
-use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::local::Local;
@@ -26,6 +26,6 @@ pub(crate) async fn watch(local: &Local) {
             Ok::<_, Error>(())
         };
         failures.note(read.await);
-        sleep(REVISION_INTERVAL).await;
+        next_tick(REVISION_INTERVAL).await;
     }
 }

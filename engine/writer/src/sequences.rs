@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::sql;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::fill_in_locks;
@@ -60,7 +61,7 @@ impl Sequences {
     pub(crate) async fn reserve(&self, host: &FailoverHost) {
         let local = &*host.local;
         let mut failures = Failures::to("reserve the numbers of sequences").if_lasting();
-        let mut next_attempt = Instant::now();
+        let (mut next_attempt, mut gates) = (Instant::now(), local.gates.changed.subscribe());
         loop {
             let mut slot = self.reserver.lock().await;
             let writes = local.gates.writer().is_some();
@@ -84,7 +85,10 @@ impl Sequences {
                         self.draws.forget_missing();
                     }
                     drop(slot);
-                    sleep(POLL_INTERVAL).await;
+                    tokio::select! {
+                        _ = gates.changed() => {}
+                        () = next_tick(5 * POLL_INTERVAL) => {}
+                    }
                     continue;
                 }
             };
@@ -99,7 +103,7 @@ impl Sequences {
     pub(crate) async fn keep_watchdog(&self, local: &Local) {
         let mut failures = Failures::to("keep the watchdog of sequences").if_lasting();
         loop {
-            sleep(5 * POLL_INTERVAL).await;
+            next_tick(5 * POLL_INTERVAL).await;
             if local.gates.writer().is_some() && self.has_reserved() {
                 let watched = async {
                     let session = sql::connect(&local.shared, "sequence watchdog").await?;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_context::config::endpoint::{Quorum, Writes};
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::schema::Turn;
 use synapse_engine_failover::{Network, witness};
 use synapse_engine_identity::Origin;
 use synapse_wal_types::Lsn;
-use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::host::FailoverHost;
@@ -32,7 +32,7 @@ pub(crate) async fn follow(host: &FailoverHost) {
         }
         tokio::select! {
             () = changed => {}
-            () = sleep(POLL_INTERVAL) => {}
+            () = next_tick(POLL_INTERVAL) => {}
         }
     }
 }
@@ -45,7 +45,7 @@ pub(crate) async fn ask_for_certainty(host: &FailoverHost) {
             host.positions.holds(),
             local.shared.fates.borrow().terms().last().copied(),
         );
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
         if let Some(writer) = term
             .map(|term| term.writer)
             .filter(|writer| host.positions.applied().get(*writer) < holds.get(*writer))

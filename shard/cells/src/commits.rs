@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synapse_engine_context::idle::{Changes, next_tick};
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_writer::Tenure;
 use synapse_shard_control::{Answer, WriterRequest};
@@ -53,6 +54,7 @@ pub(crate) struct Branches {
 #[derive(Debug, Default)]
 struct Seen {
     is_open: bool,
+    has_decisions: bool,
     /// Since when attempts fail, and why the last one has.
     failing: Option<(Instant, String)>,
     /// Since when a stored branch cannot be written here.
@@ -85,19 +87,32 @@ impl Branches {
             sleep(INSTALL_INTERVAL).await;
         }
         let settling = async {
+            let mut changes = Changes::default();
             loop {
-                sleep(SETTLE_INTERVAL).await;
-                self.attempt(self.settle(None).await.map(|_| true));
+                self.until_due(&mut changes).await;
+                if !self.attempt(self.settle(None).await.map(|left| left.is_empty())) {
+                    changes.expect();
+                }
             }
         };
         let forgetting = async {
             let mut failures = Failures::to("delete the decisions on another cell's branches").if_lasting();
+            let mut changes = Changes::default();
             loop {
-                sleep(SETTLE_INTERVAL).await;
-                failures.note(forget(self).await);
+                self.until_due(&mut changes).await;
+                if failures.note(forget(self).await).is_none() || self.seen.lock().expect(UNPOISONED).has_decisions {
+                    changes.expect();
+                }
             }
         };
         tokio::join!(settling, forgetting, self.pauses.run(&self.node));
+    }
+
+    async fn until_due(&self, changes: &mut Changes) {
+        sleep(SETTLE_INTERVAL).await;
+        while !changes.are_possible(&self.node.shared) {
+            next_tick(SETTLE_INTERVAL).await;
+        }
     }
 
     /// Returns whether no branch of an earlier term is left.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_identity::CellName;
 use synapse_engine_membership::Membership;
@@ -156,7 +157,7 @@ impl Moves {
 
     async fn offer_carriers(&self) {
         loop {
-            sleep(RECOVER_INTERVAL / 4).await;
+            next_tick(RECOVER_INTERVAL / 4).await;
             if self.writers.knows_cells()
                 && let Err(error) = commits::offer_carriers(&self.writers.node).await
             {

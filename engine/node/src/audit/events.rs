@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synapse_engine_audit::Act;
-use tokio::time::sleep;
+use synapse_engine_context::idle::next_tick;
 
 use crate::daemon::Daemon;
 
@@ -33,7 +33,7 @@ pub(super) async fn watch(daemon: &Daemon) {
         let now = of_writer(daemon);
         note(&own, &now);
         own = now;
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

@@ -188,13 +188,15 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.await_draws() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_rounds integer := CASE WHEN synapse.has_wal_grown() THEN 50 ELSE 4 END;
 BEGIN
-    FOR v_round IN 1 .. 50 LOOP
+    FOR v_round IN 1 .. v_rounds LOOP
         IF pg_sequence_last_value('synapse.ids_asked')
            > coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) THEN
             RETURN true;
         END IF;
-        PERFORM pg_sleep(0.005);
+        PERFORM pg_sleep(0.25 / v_rounds);
     END LOOP;
     RETURN false;
 END $$;

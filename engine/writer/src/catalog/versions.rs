@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synapse_engine_context::idle::Changes;
 use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep_until};
 
@@ -65,6 +66,7 @@ pub(super) async fn of_rest(local: &Local) -> Result<u64, Error> {
 pub(crate) async fn run(host: &FailoverHost) {
     let mut failures = Failures::to("look for changed functions").if_lasting();
     let (mut announcer, mut rest, mut due) = (None::<Announcer>, (0, 0), Instant::now());
+    let (mut changes, mut known) = (Changes::default(), None);
     loop {
         let looked = async {
             if announcer.is_none() {
@@ -76,7 +78,15 @@ pub(crate) async fn run(host: &FailoverHost) {
             };
             if has_changed || Instant::now() >= due {
                 due = Instant::now() + POLL_INTERVAL;
-                read_versions(host, &mut rest).await?;
+                // The versions depend on these too.
+                let (shared, has_cells) = (&host.local.shared, host.cell.knows_other_cells());
+                let now = Some((shared.directory().fingerprint, has_cells, host.cell.report().is_some()));
+                if std::mem::replace(&mut known, now) != now || has_changed {
+                    changes.expect();
+                }
+                if changes.are_possible(shared) {
+                    read_versions(host, &mut rest).await?;
+                }
             }
             if announcer.as_ref().is_none_or(Announcer::holds_lock) {
                 host.announcements.end(&host.local.gates);
@@ -88,7 +98,7 @@ pub(crate) async fn run(host: &FailoverHost) {
             if announcer.is_some() {
                 host.announcements.begin(&host.local.gates).await;
             }
-            (announcer, due) = (None, Instant::now() + RETRY_DELAY);
+            (announcer, due, known) = (None, Instant::now() + RETRY_DELAY, None);
         }
         if announcer.is_none() {
             sleep_until(due).await;

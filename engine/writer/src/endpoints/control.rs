@@ -2,8 +2,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_failover::{DISK_TIMEOUT, GIVE_UP};
 use synapse_shard_control::{FromNode, NodeRequest, receive, send};
 use synapse_wal_client::Duplex;
@@ -55,15 +57,18 @@ impl Endpoints {
                 .map(|answer| FromNode::Answer(number, answer)))
         };
         let mut answers = questions.map_ok(answer).try_buffer_unordered(ANSWERING_MAX).boxed();
-        let (mut changed, mut ticks) = (local.gates.changed.subscribe(), tokio::time::interval(local.tick()));
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut changed = local.gates.changed.subscribe();
+        let mut tick = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let message = tokio::select! {
                 Some(answer) = answers.next() => answer?,
                 signal = signals.recv() => signal.ok().filter(|_| is_subscribed.load(Ordering::Relaxed)).map(FromNode::Signal),
                 list = lists.recv() => list,
                 _ = changed.changed() => Some(report(host, listener)),
-                _ = ticks.tick() => Some(report(host, listener)),
+                () = &mut tick => {
+                    tick.set(next_tick(local.tick()));
+                    Some(report(host, listener))
+                }
             };
             // An answer that was made after this node's term has ended must not pass the report of that.
             if matches!(message, Some(FromNode::Answer(..))) && changed.borrow_and_update().has_changed() {

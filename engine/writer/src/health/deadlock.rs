@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::sql;
 use synapse_wal_retry::Failures;
 use tokio::time::sleep;
@@ -36,6 +37,7 @@ pub(crate) async fn run(local: &Local, health: &Health) {
 async fn watch_capture(local: &Local, health: &Health) -> Result<Infallible, Error> {
     let session = sql::connect(&local.shared, "deadlocks").await?;
     let free = session.prepare("SELECT synapse.free_capture($1)").await?;
+    let waits = Stall::prepare(&session).await?;
     loop {
         for row in session.query(&free, &[&&local.shared.schema.key[..]]).await? {
             tracing::info!(
@@ -43,7 +45,7 @@ async fn watch_capture(local: &Local, health: &Health) -> Result<Infallible, Err
                 "cancelled the wait of a commit for its quorum, because capture needs one of its locks"
             );
         }
-        Stall::look(&local.shared, health, &session).await?;
-        sleep(POLL_INTERVAL).await;
+        Stall::look(&local.shared, health, &session, &waits).await?;
+        next_tick(POLL_INTERVAL).await;
     }
 }

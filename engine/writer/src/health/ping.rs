@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::server::Phase;
 use synapse_engine_context::sql;
 use synapse_engine_context::stream::lock;
@@ -99,7 +100,7 @@ async fn ping(host: &FailoverHost, unusable: &Unusable) -> Result<Infallible, Er
             note_ping(host, &row)?;
         }
         local.gates.answered(server_run, unusable());
-        sleep(local.tick()).await;
+        next_tick(local.tick()).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::sql::{Server, Tls};
 use synapse_wal_retry::Failures;
 use tokio::time::sleep;
@@ -40,7 +41,7 @@ async fn follow(local: &Local, health: &Health, failures: &mut Failures) -> Resu
         let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
         health.impairments().is_read_only = is_read_only;
         failures.reset();
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

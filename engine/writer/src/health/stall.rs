@@ -5,8 +5,8 @@ use std::time::Duration;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use tokio::time::Instant;
-use tokio_postgres::Client;
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Statement};
 
 use crate::error::Error;
 use crate::health::Health;
@@ -33,13 +33,22 @@ pub(crate) struct Stall {
 }
 
 impl Stall {
+    /// The statement for [`Stall::look`].
+    pub(crate) async fn prepare(session: &Client) -> Result<Statement, Error> {
+        Ok(session.prepare_typed(WAITS, &[Type::TEXT, Type::INT8]).await?)
+    }
+
     /// Checks once, on a session that is not waiting for a lock.
-    pub(crate) async fn look(shared: &Shared, health: &Health, session: &Client) -> Result<(), Error> {
+    pub(crate) async fn look(
+        shared: &Shared,
+        health: &Health,
+        session: &Client,
+        waits: &Statement,
+    ) -> Result<(), Error> {
         let stream = &shared.stream;
         let read = (*stream.captured.borrow()).max(*stream.sent.borrow()).0.cast_signed();
         let slot = shared.server.slot.to_string();
-        let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&slot, Type::TEXT), (&read, Type::INT8)];
-        let found = session.query_typed(WAITS, &parameters).await;
+        let found = session.query(waits, &[&slot, &read]).await;
         let journal_bytes = shared.logs.journal.bytes();
         let mut state = health.impairments();
         let before = state.stall.take().filter(|stall| stall.read == read);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synapse_engine_context::parts;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::CellName;
 use synapse_shard_twophase::{CommitKind, Host, Id, PreparedBranch, Question, Reply, Stored};
 use tokio_postgres::Row;
@@ -175,6 +176,7 @@ impl Host for Branches {
             .node
             .read("SELECT id, cell FROM synapse.commits WHERE decides", &[])
             .await?;
+        self.seen.lock().expect(UNPOISONED).has_decisions = !rows.is_empty();
         Ok(with_cells(&rows).collect())
     }
 
