@@ -14,7 +14,7 @@ use synapse_shard_relay::{
     Binding, Bound, End, InternalExchange, Keep, Problem, Relay, Room, Row, handover, inspect, internal,
 };
 
-use crate::branches::ask::{Asker, Failure, all_or_worst};
+use crate::branches::ask::{Asker, Cancel, Failure, all_or_worst};
 use crate::coordinator::Attempts;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::sync::Begin;
@@ -193,8 +193,11 @@ impl<'a, C: Cells> Branches<'a, C> {
         );
         self.connections.activate(first);
         let mut may_join = true;
-        if let Some(sql) = sync::question(&mut self.turn(), begin) {
-            let rows = self.ask(&sql).await?;
+        if let Some(queries) = sync::question(&mut self.turn(), begin) {
+            let asker = self.asker();
+            let rows = asker.ask_all(self.connections.active, &queries, Cancel::Allowed).await;
+            asker.finish(self.relay());
+            let rows = rows?;
             note_begin(self.host, self.connections.active, &rows);
             may_join = sync::hear_first(self.state().routing(), &rows);
         }

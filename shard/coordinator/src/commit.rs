@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::settings::literal;
-use synapse_shard_relay::{End, Problem, Stalled, rolled_back};
+use synapse_shard_relay::{End, InternalSql, Problem, Stalled, rolled_back};
 use synapse_shard_twophase::{Id, Outcome};
 
 use crate::branches::ask::{Asker, Failure, refusal};
@@ -25,7 +25,7 @@ use crate::lock;
 use crate::port::{Cells, Connection, Counted, Host, Node};
 
 /// Before the vote of a change of all cells: the holder of the DDL lock need not ask to commit (`synapse.ask_to_commit`).
-const EXPECTS_CARRIER: &str = "SELECT pg_catalog.set_config('synapse.ddl_carried', 'on', true); ";
+const EXPECTS_CARRIER: &str = "SELECT pg_catalog.set_config('synapse.ddl_carried', 'on', true)";
 
 /// What all branches of one commit share.
 struct Commit<'a, H> {
@@ -33,8 +33,8 @@ struct Commit<'a, H> {
     asker: Asker<'a, H>,
     /// The id is its digest.
     secret: u128,
-    /// An expression for the role that will commit a prepared branch, and therefore has to prepare it.
-    role: String,
+    /// An expression for the role that will commit a prepared branch, and therefore has to prepare it. `None` for that of the login.
+    role: Option<String>,
     /// Whether a quorum has only to store a commit. It has stored the rows of a prepared branch already.
     is_quick: bool,
     warning: Mutex<Option<Problem>>,
@@ -71,13 +71,15 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     let first = branches.state().first_branch().ok_or(Failure::Lost)?;
     branches.connections.activate(first);
     let (shared, mut participants) = (Commit::of(branches), Vec::new());
-    let before_vote = if shared.batches.is_empty() { "" } else { EXPECTS_CARRIER };
     for branch in branches.connections.all_mut() {
-        let vote = sync::vote(
+        let mut vote = sync::vote(
             &mut turn_on(branches.cells, branch),
             (shared.writers.len() > 1).then(|| shared.id()),
         );
-        participants.push(Participant::new(&shared, branch, before_vote.to_owned() + &vote));
+        if !shared.batches.is_empty() {
+            vote.insert(0, InternalSql::kept(EXPECTS_CARRIER));
+        }
+        participants.push(Participant::new(&shared, branch, vote));
     }
     let outcome = synapse_shard_twophase::commit(shared.id(), &mut participants).await;
     drop(participants);
@@ -119,11 +121,7 @@ impl<'a, H: Host> Commit<'a, H> {
             host: branches.host,
             asker: branches.asker(),
             secret: branches.host.random(),
-            role: branches
-                .relay()
-                .settings()
-                .get("role")
-                .map_or("NULL".to_owned(), literal),
+            role: branches.relay().settings().get("role").map(literal),
             is_quick: branches.cells.startup().get("synchronous_commit") == Some(b"remote_write") && !has_own_level,
             warning: Mutex::default(),
             has_two_phases: AtomicBool::new(false),
@@ -139,11 +137,13 @@ impl<'a, H: Host> Commit<'a, H> {
         Id(digest.as_ref().first_chunk().copied().map_or(0, i64::from_be_bytes))
     }
 
-    fn note(&self, cells: &[CellName], decides: bool) -> String {
-        let cells = Vec::from_iter(cells.iter().map(|cell| format!("'{cell}'"))).join(", ");
-        format!(
-            "SELECT synapse.note_commit('{:032x}', ARRAY[{cells}], {decides})",
-            self.secret
-        )
+    fn note(&self, cells: &[CellName], decides: bool) -> InternalSql {
+        let cells = Vec::from_iter(cells.iter().map(|cell| format!("\"{cell}\""))).join(",");
+        let values = [
+            format!("{:032x}", self.secret),
+            format!("{{{cells}}}"),
+            decides.to_string(),
+        ];
+        InternalSql::Kept("SELECT synapse.note_commit($1, $2, $3)".to_owned(), values.into())
     }
 }

@@ -26,6 +26,9 @@ use crate::{checks, distributed, one_cell};
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
 const RETURNED_BYTES_MAX: usize = 64 << 20;
 
+/// Connections keep the query for the default keys of so many rows prepared. It has nothing of the client's text.
+const KEPT_KEYS_MAX: usize = 4;
+
 /// A statement that is split, from its `Bind` or `Query` on.
 #[derive(Debug)]
 pub(crate) struct Splitting {
@@ -260,22 +263,39 @@ impl Splitting {
         };
         let missing = Vec::from_iter((0..shards.len()).filter(|row| shards[*row].is_none()));
         if !missing.is_empty() {
-            let Some(sql) = self.split().rows(&self.sql).map(|rows| rows.keys_of(&missing)) else {
+            let Some(rows) = self.split().rows(&self.sql) else {
                 return turn.binding.refuse_statement(cannot_divide());
             };
+            let (sql, are_defaults) = (
+                rows.keys_of(&missing),
+                missing.iter().all(|row| rows.written(*row).is_none()),
+            );
             effects::provide_for(&mut turn.binding, &self.verdict)?;
             synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
             effects::leaves(&mut turn.binding, &self.verdict.session_effects);
             effects::leaves(&mut turn.binding, &[SessionEffect::MovesSequence]);
             turn.routing().has_answered();
-            let bound = &with_results_as_text(&self.bound);
-            turn.binding.run_instead(
-                &Arguments {
-                    bound,
-                    ..self.arguments(&sql)
-                },
-                Columns::Hidden,
-            );
+            match str::from_utf8(&sql)
+                .ok()
+                .filter(|_| are_defaults && missing.len() <= KEPT_KEYS_MAX)
+            {
+                Some(sql) => {
+                    let id = blake3::hash(sql.as_bytes())
+                        .as_bytes()
+                        .first_chunk()
+                        .copied()
+                        .map(u128::from_le_bytes);
+                    turn.binding.ask_bound(&Bound::of(sql, &[]).kept_as(id));
+                }
+                None => {
+                    let bound = &with_results_as_text(&self.bound);
+                    let arguments = Arguments {
+                        bound,
+                        ..self.arguments(&sql)
+                    };
+                    turn.binding.run_instead(&arguments, Columns::Hidden);
+                }
+            }
         }
         self.keys = shards.into_iter().map(|shard| (shard, None)).collect();
         (self.computing, self.step) = (missing.into(), SplitStep::Computed);

@@ -7,10 +7,28 @@ use crate::bound::Bound;
 use crate::memory::Room;
 use crate::own::OWN;
 use crate::wire::{Field, FromClient, FromServer, Response, header, put, text};
-use crate::{Backend, Binding, Problem, statements, types};
+use crate::{Backend, Binding, Problem, kept, statements, types};
 
 /// The values of a row, in text.
 pub type Row = Vec<Option<String>>;
+
+/// A query of the endpoint.
+#[derive(Clone, Debug)]
+pub enum InternalSql {
+    /// Any number of statements, which the server parses and plans each time.
+    Text(String),
+    /// One statement that the connection keeps prepared, with the values of its parameters in ASCII. There may be only a few
+    /// such texts, so none depends on a client's.
+    Kept(String, Vec<String>),
+}
+
+impl InternalSql {
+    /// A kept statement without parameters.
+    #[must_use]
+    pub fn kept(sql: &str) -> Self {
+        InternalSql::Kept(sql.to_owned(), Vec::new())
+    }
+}
 
 /// What a server has answered so far to the endpoint's own queries.
 #[derive(Debug, Default)]
@@ -100,6 +118,30 @@ impl Backend {
         (self.has_unnamed, self.flushed) = (false, false);
     }
 
+    /// Sends queries in one round trip, which it makes also for none. A `Text` runs also after an error, and so does all
+    /// behind it.
+    pub fn ask_all(&mut self, queries: &[InternalSql]) {
+        let (mut lacks_sync, owed) = (false, self.expected.len());
+        for query in queries {
+            match query {
+                InternalSql::Text(sql) if sql.is_empty() => {}
+                InternalSql::Text(sql) => {
+                    if std::mem::take(&mut lacks_sync) {
+                        self.ask("");
+                    }
+                    self.ask(sql);
+                }
+                InternalSql::Kept(sql, values) => {
+                    kept::put_internal(self, sql, values);
+                    lacks_sync = true;
+                }
+            }
+        }
+        if lacks_sync || self.expected.len() == owed {
+            self.ask("");
+        }
+    }
+
     /// Sends messages of a `COPY`.
     pub fn copy(&mut self, messages: &[u8]) {
         synapse_shard_buffers::append(&mut self.outgoing, messages);
@@ -128,6 +170,9 @@ impl Backend {
             match (message.tag, message.field(Field::Routine)) {
                 (FromServer::ParameterStatus, _) => self.reported.hear(message.body),
                 (FromServer::Error, _) if message.field(Field::Severity) == b"ERROR" => {
+                    // The server may have skipped a `Parse`.
+                    self.kept.forget();
+                    exchange.is_lost |= lacks_kept_statement(message);
                     let position = String::from_utf8_lossy(message.field(Field::Position));
                     let position = if exchange.has_clients_text { &*position } else { "" };
                     exchange
@@ -164,6 +209,11 @@ impl Backend {
         (self.expected, self.partial, self.passing) = Default::default();
         self.is_abandoned = true;
     }
+}
+
+/// Whether code has deallocated it unseen. The transaction is repeated on another connection.
+fn lacks_kept_statement(error: Response<'_>) -> bool {
+    error.field(Field::Code) == b"26000" && String::from_utf8_lossy(error.field(Field::Message)).contains(kept::PREFIX)
 }
 
 /// Puts a statement into a portal. A [`Backend::ask`] ends the exchange.

@@ -3,14 +3,14 @@
 //! A client can deallocate them, also by code. They count as gone after anything that may have done so, and are then prepared
 //! again. So a wrong guess costs time, and no transaction.
 
-use crate::Binding;
 use crate::backend::Answer;
 use crate::own::OWN;
 use crate::requests::{ALL_ROWS, NO_ARGUMENTS};
-use crate::wire::FromClient;
+use crate::wire::{FromClient, put};
+use crate::{Backend, Binding, Bound};
 
 /// How the names of these statements begin.
-const PREFIX: &str = "synapse_own_";
+pub(crate) const PREFIX: &str = "synapse_own_";
 /// The list of a `Parse` with one parameter, of the type `integer`.
 const ONE_INTEGER: &[u8] = &[0, 1, 0, 0, 0, 23];
 
@@ -80,6 +80,19 @@ pub(crate) fn run(binding: &mut Binding<'_>, sql: &str, argument: Option<i32>, a
     binding.send(FromClient::Execute, &[OWN, ALL_ROWS], answer);
     binding.send(FromClient::Close, &[b"P", OWN], Answer::Hidden);
     binding.backend.kept = kept;
+}
+
+/// [`run`] in an internal exchange. The values are texts, and the server infers their types.
+pub(crate) fn put_internal(backend: &mut Backend, sql: &str, values: &[String]) {
+    let (Statement { name, is_prepared, .. }, outgoing) = (backend.kept.find(sql), &mut backend.outgoing);
+    if !std::mem::replace(is_prepared, true) {
+        put(outgoing, FromClient::Close, &[b"S", name]);
+        put(outgoing, FromClient::Parse, &[name, sql.as_bytes(), &[0; 3]]);
+    }
+    let arguments = Bound::of("", &Vec::from_iter(values.iter().map(String::as_bytes))).rest;
+    put(outgoing, FromClient::Bind, &[OWN, name, &arguments]);
+    put(outgoing, FromClient::Execute, &[OWN, ALL_ROWS]);
+    put(outgoing, FromClient::Close, &[b"P", OWN]);
 }
 
 /// The client is about to list the connection's statements, and shall not see ours.

@@ -67,7 +67,7 @@ pub use bound::{Arguments, Bound, Results};
 pub use commit::CommitId;
 pub use driver::{Direct, Driver};
 pub use idle::cancelled;
-pub use internal::{InternalExchange, Keep, Row};
+pub use internal::{InternalExchange, InternalSql, Keep, Row};
 pub use loss::{DIVERGED, Loss, rolled_back};
 pub use memory::Room;
 pub use names::{Description, Named, Names, Shape};

@@ -81,8 +81,23 @@ impl Binding<'_> {
         self.execute_own(Answer::ForDriver);
     }
 
+    /// Runs a statement of ours that may be kept. The driver gets its rows.
+    pub fn ask_bound(&mut self, statement: &Bound) {
+        self.bind_own(text(OWN).0, statement, Answer::Hidden);
+        self.send(FromClient::Describe, &[b"P", OWN], Answer::Portal(Rows::Data));
+        self.execute_own(Answer::ForDriver);
+    }
+
     /// Puts a statement of ours into the portal of the client's `Bind` or `Query`.
     pub fn bind_instead(&mut self, portal: &[u8], statement: &Bound) {
+        let answer = match self.relay.exchange.is_in_query() {
+            true => Answer::Hidden,
+            false => Answer::Passed,
+        };
+        self.bind_own(portal, statement, answer);
+    }
+
+    fn bind_own(&mut self, portal: &[u8], statement: &Bound, answer: Answer) {
         let (kept, statement) = (statement.id.map(|id| statements::keep(self, id)), statement.arguments());
         let rest = types::known_arguments(self, &statement);
         match &kept {
@@ -96,10 +111,6 @@ impl Binding<'_> {
             }
         }
         let name = kept.as_ref().map_or(text(OWN).0, |(name, _)| name);
-        let answer = match self.relay.exchange.is_in_query() {
-            true => Answer::Hidden,
-            false => Answer::Passed,
-        };
         self.send(FromClient::Bind, &[portal, b"\0", name, b"\0", &rest], answer);
     }
 

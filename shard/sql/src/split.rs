@@ -155,7 +155,8 @@ impl Split {
 
 impl InsertRows<'_> {
     /// The key of a row as the client has written it, unless it is to be the column's default.
-    fn written(&self, row: usize) -> Option<&[u8]> {
+    #[must_use]
+    pub fn written(&self, row: usize) -> Option<&[u8]> {
         let item = &self.sql[self.rows[row].get(self.split.position?)?.clone()];
         Some(item).filter(|item| !item.eq_ignore_ascii_case(b"default"))
     }

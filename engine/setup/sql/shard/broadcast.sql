@@ -18,8 +18,8 @@ DO $$ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.is_main() RETURNS boolean
-LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
-AS $$ SELECT NOT EXISTS (SELECT FROM synapse.node WHERE cell <> 'main') $$;
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN NOT EXISTS (SELECT FROM synapse.node WHERE cell <> 'main'); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.other_cells() RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -271,8 +271,8 @@ AS $$ BEGIN RETURN (
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OUT key smallint)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ SELECT relation::oid, key FROM synapse.kinds WHERE relation = p_table $$;
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN SELECT k.relation, k.key INTO relation, key FROM synapse.kinds k WHERE k.relation = p_table; END $$;
 
 -- How many characters of a text the shard key keeps. varchar(n) drops further spaces.
 CREATE OR REPLACE FUNCTION synapse.key_length(p_table regclass) RETURNS integer

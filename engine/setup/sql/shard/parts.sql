@@ -168,13 +168,16 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.check_note(p_cells text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_has_written boolean := pg_current_xact_id_if_assigned() IS NOT NULL;
 BEGIN
-    IF pg_current_xact_id_if_assigned() IS NULL
-       OR synapse.is_preset_reader(session_user)
-          AND NOT EXISTS (SELECT FROM pg_class
-                           WHERE oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
-                             AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid)
-                                 + pg_stat_get_xact_tuples_deleted(oid) > 0) THEN
+    IF v_has_written AND synapse.is_preset_reader(session_user) THEN
+        v_has_written := EXISTS (SELECT FROM pg_class
+                                  WHERE oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
+                                    AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid)
+                                        + pg_stat_get_xact_tuples_deleted(oid) > 0);
+    END IF;
+    IF NOT v_has_written THEN
         RAISE insufficient_privilege USING
             MESSAGE = 'the transaction has changed no row in this cell, so it cannot commit together with another',
             HINT = 'Give the statements of this cell a transaction of their own.';
@@ -187,7 +190,7 @@ END $$;
 
 -- Everybody can see an id. Only its endpoint knows the secret, so nobody else can decide its commit.
 CREATE OR REPLACE FUNCTION synapse.note_commit(p_secret uuid, p_cells text[], p_decides boolean) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     PERFORM synapse.check_note(p_cells);

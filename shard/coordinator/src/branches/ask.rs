@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::wire::Response;
-use synapse_shard_relay::{InternalExchange, Problem, Relay, Row};
+use synapse_shard_relay::{InternalExchange, InternalSql, Problem, Relay, Row};
 
 use crate::lock;
 use crate::port::{Connection, Host, Lost, Node, unless};
@@ -127,6 +127,17 @@ impl<'a, H: Host> Asker<'a, H> {
         queries: &[&str],
     ) -> Result<Vec<Row>, Failure> {
         self.rows(branch, queries, Cancel::Allowed).await
+    }
+
+    /// Returns the rows of queries that connections may keep prepared.
+    pub(crate) async fn ask_all(
+        &self,
+        branch: &mut impl Connection,
+        queries: &[InternalSql],
+        cancel: Cancel,
+    ) -> Result<Vec<Row>, Failure> {
+        branch.backend().ask_all(queries);
+        self.rows(branch, &[], cancel).await
     }
 
     async fn rows(&self, branch: &mut impl Connection, queries: &[&str], cancel: Cancel) -> Result<Vec<Row>, Failure> {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_relay::{Problem, Row, handover};
+use synapse_shard_relay::{InternalSql, Problem, Row, handover};
 
-use crate::branches::ask::{Asker, Failure};
+use crate::branches::ask::{Asker, Cancel, Failure};
 use crate::branches::{Branches, turn_on};
 use crate::distributed::sync;
 use crate::port::{Access, Cells, Connection, Counted, Freshness, Host, Node, unless};
@@ -120,10 +120,10 @@ impl<C: Cells> Branches<'_, C> {
         for mut branch in connections {
             self.cells.enlist(&mut branch);
             let turn = &mut turn_on(self.cells, &mut branch);
-            let queries = match opening {
-                Opening::Branch => sync::open(turn),
-                Opening::Connection => handover::lend(&mut turn.binding).map(|sql| [sql, String::new()]),
-            };
+            let queries = handover::lend(&mut turn.binding).map(|handover| match opening {
+                Opening::Branch => (handover, sync::open(turn)),
+                Opening::Connection => (handover, Vec::new()),
+            });
             asked.push(async move { (begin(asker, &mut branch, queries).await, branch) });
         }
         let mut outcome = Ok(());
@@ -171,11 +171,14 @@ impl<C: Cells> Branches<'_, C> {
 async fn begin(
     asker: &Asker<'_, impl Host>,
     branch: &mut impl Connection,
-    queries: Option<[String; 2]>,
+    queries: Option<(String, Vec<InternalSql>)>,
 ) -> Result<Vec<Row>, Failure> {
-    let mut rows = Vec::new();
-    for sql in queries.ok_or(Failure::Lost)?.iter().filter(|sql| !sql.is_empty()) {
-        rows = asker.ask(branch, &[sql]).await?;
+    let (handover, opening) = queries.ok_or(Failure::Lost)?;
+    if !handover.is_empty() {
+        asker.ask(branch, &[&handover]).await?;
     }
-    Ok(rows)
+    match opening.is_empty() {
+        true => Ok(Vec::new()),
+        false => asker.ask_all(branch, &opening, Cancel::Never).await,
+    }
 }

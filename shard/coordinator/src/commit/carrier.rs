@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_relay::CommitId;
+use synapse_shard_relay::{CommitId, InternalSql};
 use synapse_shard_twophase::{CommitKind, Outcome, PreparedBranch, WriterRequest};
 
 use crate::branches::ask::Failure;
@@ -78,7 +78,7 @@ impl<H: Host, T: Connection<Node = H::Node>> Participant<'_, H, T> {
     pub(super) async fn decide_with_carrier(
         &mut self,
         own: PreparedBranch,
-        note: &str,
+        note: InternalSql,
         stream: u64,
     ) -> Outcome<Failure> {
         let answer = match self.send_prepare(own, note).await {

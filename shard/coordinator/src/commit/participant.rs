@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use synapse_engine_identity::{CellName, advisory};
-use synapse_shard_relay::{CommitId, Problem};
+use synapse_shard_relay::{CommitId, InternalSql, Problem};
 use synapse_shard_twophase::{Branch, CommitKind, Id, Outcome, PreparedBranch, Vote, WriterRequest, deciding_cell};
 
-use crate::branches::ask::Failure;
+use crate::branches::ask::{Cancel, Failure};
 use crate::commit::Commit;
 use crate::lock;
 use crate::port::{Connection, Host, Node, WriterAnswer, unless};
@@ -26,7 +26,7 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Participant<'a, H, T> {
     pub(super) commit: &'a Commit<'a, H>,
     pub(super) connection: &'a mut T,
-    vote: String,
+    vote: Vec<InternalSql>,
     pub(super) commit_id: Option<CommitId>,
     /// The writer's stream of prepared branches.
     stream: Option<Result<u64, Failure>>,
@@ -41,7 +41,7 @@ pub(super) enum State {
 }
 
 impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
-    pub(super) fn new(commit: &'a Commit<'a, H>, connection: &'a mut T, vote: String) -> Self {
+    pub(super) fn new(commit: &'a Commit<'a, H>, connection: &'a mut T, vote: Vec<InternalSql>) -> Self {
         Participant {
             commit,
             connection,
@@ -82,22 +82,33 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
         }
     }
 
-    pub(super) async fn send_prepare(&mut self, branch: PreparedBranch, note: &str) -> Result<(), Failure> {
+    pub(super) async fn send_prepare(&mut self, branch: PreparedBranch, note: InternalSql) -> Result<(), Failure> {
         // The store waits for the quorum instead.
         let sql = format!(
-            "{note}{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
+            "SELECT pg_catalog.set_config('synchronous_commit', 'local', true){}{}, pg_catalog.set_config('role', {}, true)",
             if branch.kind.is_final() { BARS_POINTS } else { "" },
             if branch.kind == CommitKind::Carried {
                 HAS_CARRIER
             } else {
                 ""
             },
-            self.commit.role
+            self.commit.role.as_deref().unwrap_or("NULL")
         );
+        let settings = match self.commit.role {
+            None => InternalSql::kept(&sql),
+            Some(_) => InternalSql::Text(sql),
+        };
         // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
-        let queries = [&*sql, &format!("PREPARE TRANSACTION '{branch}'")];
+        let queries = [
+            note,
+            settings,
+            InternalSql::Text(format!("PREPARE TRANSACTION '{branch}'")),
+        ];
         self.state = State::Ended;
-        self.commit.asker.ask(self.connection, &queries).await?;
+        self.commit
+            .asker
+            .ask_all(self.connection, &queries, Cancel::Never)
+            .await?;
         self.state = State::Prepared(branch);
         Ok(())
     }
@@ -177,9 +188,8 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         let may_have_written = writers.contains(&node.cell());
         let may_prepare = may_have_written && deciding_cell(writers.iter().copied()) != Some(node.cell());
         let ready = async { Some(may_prepare.then(|| node.ask(WriterRequest::Ready))?.await) };
-        let queries = [&*self.vote];
-        let (rows, ready) =
-            futures_util::future::join(self.commit.asker.ask_or_cancel(self.connection, &queries), ready).await;
+        let voted = self.commit.asker.ask_all(self.connection, &self.vote, Cancel::Allowed);
+        let (rows, ready) = futures_util::future::join(voted, ready).await;
         self.stream = ready.map(|answer| self.stream_of(answer));
         let last = rows?.pop().filter(|_| may_have_written);
         self.commit_id = last.and_then(|row| CommitId::read(row.iter().map(Option::as_deref)));
@@ -212,7 +222,7 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
             }
             CommitKind::Final => self.go_without_carrier().await?,
         }
-        self.send_prepare(branch, &self.commit.note(&[branch.deciding_cell], false))
+        self.send_prepare(branch, self.commit.note(&[branch.deciding_cell], false))
             .await?;
         self.until_stored(stream, branch.id).await
     }
@@ -220,17 +230,20 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
     async fn decide(&mut self, branch: PreparedBranch, others: &[CellName]) -> Outcome<Failure> {
         let note = self.commit.note(others, true);
         match self.make_ready(branch, others).await {
-            Ok(Some(stream)) => return self.decide_with_carrier(branch, &note, stream).await,
+            Ok(Some(stream)) => return self.decide_with_carrier(branch, note, stream).await,
             Ok(None) => {}
             Err(failure) => return Outcome::Aborted(failure),
         }
-        let queries = if others.is_empty() {
-            &["COMMIT"][..]
-        } else {
-            &[&*note, "COMMIT"]
-        };
+        // After an error of the note, COMMIT rolls back.
+        let note = Some(note).filter(|_| !others.is_empty());
+        let queries = Vec::from_iter(note.into_iter().chain([InternalSql::Text("COMMIT".to_owned())]));
         self.state = State::Ended;
-        match (self.commit.asker.ask(self.connection, queries).await, self.commit_id) {
+        let answer = self
+            .commit
+            .asker
+            .ask_all(self.connection, &queries, Cancel::Never)
+            .await;
+        match (answer, self.commit_id) {
             (Ok(_), _) => Outcome::Committed,
             (Err(Failure::Lost), Some(commit_id)) => self.ask_outcome(commit_id).await,
             (Err(failure), _) => Outcome::Aborted(failure),

@@ -6,7 +6,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_map::ShardSet;
 use synapse_shard_relay::commit::id_query;
 use synapse_shard_relay::settings::{NOT_KEPT, from_hex, hex, literal};
-use synapse_shard_relay::{Row, Settings, Status, handover, inspect, one_node};
+use synapse_shard_relay::{InternalSql, Row, Settings, Status, handover, inspect, one_node};
 use synapse_shard_router::Schema;
 use synapse_shard_twophase::Id;
 
@@ -25,6 +25,9 @@ const HOLDS_LOCK: &str = "SELECT CASE WHEN pg_catalog.pg_current_xact_id_if_assi
 const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
     pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('transaction_read_only'), \
     extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval)";
+/// When the first branch has begun. As a rule no other setting has to be passed on.
+const BEGAN: &str = "synapse.began";
+const SET_BEGAN: &str = "SELECT pg_catalog.set_config('synapse.began', $1, true)";
 const SET_BY_CODE: &str = " UNION SELECT pg_catalog.lower(name COLLATE \"C\") FROM pg_catalog.pg_settings \
     WHERE source OPERATOR(pg_catalog.=) 'session' AND context OPERATOR(pg_catalog.=) 'user' UNION SELECT 'role'";
 
@@ -81,7 +84,7 @@ pub(crate) fn has_entered(turn: &mut Turn<'_>, cell: CellName, shards: ShardSet)
 }
 
 /// What the first branch has to be asked before another goes on, if its settings may have changed.
-pub(crate) fn question(turn: &mut Turn<'_>, begin: Begin) -> Option<String> {
+pub(crate) fn question(turn: &mut Turn<'_>, begin: Begin) -> Option<Vec<InternalSql>> {
     let (cell, distributed) = (turn.cell(), &mut turn.state.routing().distributed);
     if distributed
         .settings
@@ -95,23 +98,26 @@ pub(crate) fn question(turn: &mut Turn<'_>, begin: Begin) -> Option<String> {
     let exchange = &mut turn.binding.relay.exchange;
     if exchange.block == Status::Idle {
         (exchange.block, exchange.is_implicit) = (Status::InBlock, true);
-        statements.push(match begin {
-            Begin::Plain => "BEGIN".to_owned(),
-            Begin::RepeatableRead => "BEGIN ISOLATION LEVEL REPEATABLE READ".to_owned(),
-        });
+        statements.push(InternalSql::kept(match begin {
+            Begin::Plain => "BEGIN",
+            Begin::RepeatableRead => "BEGIN ISOLATION LEVEL REPEATABLE READ",
+        }));
     }
-    statements.extend([distributed.take_owed(cell), TRANSACTION.to_owned()]);
+    statements.extend([
+        InternalSql::Text(distributed.take_owed(cell)),
+        InternalSql::kept(TRANSACTION),
+    ]);
     if by_code || !names.is_empty() {
         let listed = Vec::from_iter(names.iter().map(|name| literal(name.as_bytes()))).join(", ");
-        statements.push(format!(
+        statements.push(InternalSql::Text(format!(
             "SELECT {}, {} FROM (SELECT pg_catalog.unnest(ARRAY[{listed}]::pg_catalog.text[]){}) AS named (n), \
              pg_catalog.current_setting(n, true) AS v WHERE v IS NOT NULL",
             hex("n"),
             hex("v"),
             if by_code { SET_BY_CODE } else { "" }
-        ));
+        )));
     }
-    Some(statements.join("; "))
+    Some(statements)
 }
 
 /// Takes the answer to that [`question`]. Returns false if the transaction should first try to do with one cell.
@@ -141,7 +147,7 @@ pub(crate) fn hear_first(routing: &mut Routing, rows: &[Row]) -> bool {
     distributed
         .names
         .extend(settings.iter().map(|(name, _)| name.to_owned()));
-    settings.set("synapse.began", began.as_deref().unwrap_or_default().as_bytes());
+    settings.set(BEGAN, began.as_deref().unwrap_or_default().as_bytes());
     distributed.settings = Some((distributed.version, settings));
     let timeout = timeout
         .as_deref()
@@ -155,23 +161,38 @@ pub(crate) fn hear_first(routing: &mut Routing, rows: &[Row]) -> bool {
     routing.isolation == Isolation::ReadCommitted
 }
 
-/// The queries that make a connection of a pool a branch. The last one gives the time at which that has begun. `None` if the
-/// connection does not suit the session.
-pub(crate) fn open(turn: &mut Turn<'_>) -> Option<[String; 2]> {
-    let (cell, handover) = (turn.cell(), handover::lend(&mut turn.binding)?);
+/// The queries that make a connection a branch, once it has the session's settings. The first row has the time of its begin.
+pub(crate) fn open(turn: &mut Turn<'_>) -> Vec<InternalSql> {
+    let cell = turn.cell();
     turn.distributed().branches.remove(&cell);
-    let level = match turn.state.isolation() {
-        Isolation::ReadCommitted | Isolation::Serializable => "READ COMMITTED",
-        Isolation::RepeatableRead => "REPEATABLE READ",
+    let begin = match turn.state.isolation() {
+        Isolation::ReadCommitted | Isolation::Serializable => "BEGIN ISOLATION LEVEL READ COMMITTED",
+        Isolation::RepeatableRead => "BEGIN ISOLATION LEVEL REPEATABLE READ",
     };
-    Some([
-        handover,
-        format!("BEGIN ISOLATION LEVEL {level}; {TRANSACTION}; {}", catch_up(turn)),
-    ])
+    let (mut statements, settings) = take_missing(turn);
+    let began = settings
+        .as_ref()
+        .filter(|all| all.iter().count() == 1)
+        .and_then(|only| only.get(BEGAN));
+    let set_began =
+        began.map(|time| InternalSql::Kept(SET_BEGAN.to_owned(), vec![String::from_utf8_lossy(time).into()]));
+    statements.extend(settings.filter(|_| set_began.is_none()).map(|all| all.local_calls()));
+    let opening = [begin, TRANSACTION].map(InternalSql::kept).into_iter();
+    opening
+        .chain([InternalSql::Text(statements.join("; "))])
+        .chain(set_began)
+        .collect()
 }
 
 /// The statements that bring a parked branch up to date.
 pub(crate) fn catch_up(turn: &mut Turn<'_>) -> String {
+    let (mut statements, settings) = take_missing(turn);
+    statements.extend(settings.map(|settings| settings.local_calls()));
+    statements.join("; ")
+}
+
+/// The statements for the savepoints that a branch lacks, and the settings that it needs after them.
+fn take_missing(turn: &mut Turn<'_>) -> (Vec<String>, Option<Settings>) {
     let (cell, distributed) = (turn.cell(), turn.distributed());
     let branch = distributed.branches.entry(cell).or_default();
     let mut statements = distributed.savepoints.catch_up(&mut branch.follower);
@@ -193,9 +214,9 @@ pub(crate) fn catch_up(turn: &mut Turn<'_>) -> String {
         && branch.version.replace(*version) != Some(*version)
         && settings.iter().next().is_some()
     {
-        statements.push(settings.local_calls());
+        return (statements, Some(settings.clone()));
     }
-    statements.join("; ")
+    (statements, None)
 }
 
 /// The statements before a broadcast, which are those of [`catch_up`], and the statements after it.
@@ -207,25 +228,30 @@ pub(crate) fn catch_up_around(turn: &mut Turn<'_>) -> [String; 2] {
 
 /// What a parked branch runs before the commit. If it may have written, its last row is a commit id. `id` names the commit, if that
 /// may need two phases.
-pub(crate) fn vote(turn: &mut Turn<'_>, id: Option<Id>) -> String {
-    let (mut statements, cell) = (vec![catch_up(turn)], turn.cell());
+pub(crate) fn vote(turn: &mut Turn<'_>, id: Option<Id>) -> Vec<InternalSql> {
+    let (mut queries, cell) = (vec![InternalSql::Text(catch_up(turn))], turn.cell());
     let (binding, distributed) = (&turn.binding, &turn.state.routing().distributed);
-    if distributed.wrote_in(cell) {
-        let calls = match id {
-            Some(Id(id)) => format!(", synapse.vote('{id}', {})", binding.relay.transaction.utility),
-            None => synapse_shard_relay::commit::calls(binding),
-        };
-        let is_first = distributed.first.is_none_or(|first| first == cell);
-        statements.push("SET CONSTRAINTS ALL IMMEDIATE".to_owned());
-        // The cursor can fail the commit, so its branch must not end after the decision, as one that has only read does.
-        if distributed.holds_cursor && distributed.first == Some(cell) {
-            statements.push("SELECT pg_catalog.pg_current_xact_id()".to_owned());
-        }
-        statements.extend(id.map(|_| HOLDS_LOCK.to_owned()));
-        statements.extend(one_node::tell_roles(binding).filter(|_| is_first));
-        statements.extend(one_node::tell_sequences(binding));
-        statements.push(id_query(&calls));
+    if !distributed.wrote_in(cell) {
+        return queries;
     }
-    statements.retain(|sql| !sql.is_empty());
-    statements.join("; ")
+    let calls = match id {
+        Some(_) => format!(", synapse.vote($1, {})", binding.relay.transaction.utility),
+        None => synapse_shard_relay::commit::calls(binding),
+    };
+    let is_first = distributed.first.is_none_or(|first| first == cell);
+    queries.push(InternalSql::kept("SET CONSTRAINTS ALL IMMEDIATE"));
+    // The cursor can fail the commit, so its branch must not end after the decision, as one that has only read does.
+    if distributed.holds_cursor && distributed.first == Some(cell) {
+        queries.push(InternalSql::kept("SELECT pg_catalog.pg_current_xact_id()"));
+    }
+    queries.extend(id.map(|_| InternalSql::kept(HOLDS_LOCK)));
+    queries.extend(
+        one_node::tell_roles(binding)
+            .filter(|_| is_first)
+            .map(InternalSql::Text),
+    );
+    queries.extend(one_node::tell_sequences(binding).map(|sql| InternalSql::kept(&sql)));
+    let values = Vec::from_iter(id.map(|Id(id)| id.to_string()));
+    queries.push(InternalSql::Kept(id_query(&calls), values));
+    queries
 }

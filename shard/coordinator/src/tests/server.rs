@@ -115,7 +115,7 @@ impl Link {
             FromClient::Bind => {
                 let Some(sql) = self.texts.get(&(b'S', text(rest).0.to_vec())).cloned() else {
                     self.ran.push("(no such statement)".to_owned());
-                    return self.fail("26000");
+                    return self.fail_with(&Problem::new("26000", string(text(rest).0)));
                 };
                 self.texts.insert((b'P', name.to_vec()), sql);
                 self.answer(FromServer::BindComplete, b"");
@@ -144,7 +144,7 @@ impl Link {
         }
     }
 
-    /// A rule can say that a statement `fails` with a code, `gives` rows, or that the connection `is lost` at it.
+    /// A rule can say that a statement `fails` with a code, `gives` rows or `deallocates` all, or that the connection `is lost` at it.
     fn run(&mut self, sql: &str, column: Option<&str>) {
         if self.is_skipping || self.is_lost {
             return;
@@ -186,9 +186,11 @@ impl Link {
             _ => verb.to_owned(),
         };
         self.answer(FromServer::CommandComplete, (tag + "\0").as_bytes());
+        if verb == "DEALLOCATE" || rule.as_deref() == Some("deallocates") {
+            self.texts.retain(|(kind, name), _| *kind == b'P' || name.is_empty());
+        }
         match verb {
             "BEGIN" => self.status = b'T',
-            "DEALLOCATE" => self.texts.retain(|(kind, name), _| *kind == b'P' || name.is_empty()),
             "ROLLBACK" if sql.contains(" TO ") => self.status = b'T',
             "COMMIT" | "ROLLBACK" | "PREPARE" => (self.status, self.wrote) = (b'I', Wrote::Nothing),
             "INSERT" | "UPDATE" | "DELETE" => self.wrote = self.wrote.max(Wrote::Rows),
@@ -252,10 +254,11 @@ impl Link {
     }
 
     fn fail(&mut self, code: &str) {
-        self.answer(
-            FromServer::Error,
-            &Problem::new(code, "the script says so").body("ERROR"),
-        );
+        self.fail_with(&Problem::new(code, "the script says so"));
+    }
+
+    fn fail_with(&mut self, problem: &Problem) {
+        self.answer(FromServer::Error, &problem.body("ERROR"));
         (self.is_skipping, self.status) = (true, if self.status == b'I' { b'I' } else { b'E' });
     }
 
