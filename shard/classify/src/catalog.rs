@@ -93,7 +93,7 @@ impl Catalog {
             None => Arc::new(self.suspects.settings()),
         };
         let may_discard = self.reach.as_ref().is_some_and(|reach| !reach.has_cached_sequence);
-        let discards = may_discard.then_some((Leaves::DRAWS, SessionEffect::LastValue));
+        let discards = may_discard.then_some((Leaves::DRAWS, SessionEffect::DrawsOwn));
         let all = [
             (Leaves::PINS, SessionEffect::PinsForGood),
             (Leaves::USER_CODE, SessionEffect::Taint),

@@ -195,7 +195,7 @@ fn only_known_names_without_code_leave_a_connection_clean() {
         ("WITH w AS (TABLE view) UPDATE plain SET a = $1 FROM w", &[]),
         (
             "INSERT INTO plain TABLE t",
-            &[SessionEffect::Draws, SessionEffect::LastValue],
+            &[SessionEffect::Draws, SessionEffect::DrawsOwn],
         ),
         (
             "DELETE FROM stamped",

@@ -78,8 +78,10 @@ pub enum SessionEffect {
     Begins,
     /// The statement may draw from a sequence.
     Draws,
-    /// `currval` and `lastval` must have no value of another client when it runs.
+    /// The statement may call `currval` or `lastval`. They must have no value of another client when it runs.
     LastValue,
+    /// The statement draws among its client's own values, as after `LastValue`. No sequence has a cache, so that costs nothing.
+    DrawsOwn,
     /// The statement may tell the client the numbers of types.
     LooksUpTypes,
     /// This parameter, counted from 0, has the numbers of types.

@@ -3,6 +3,7 @@
 //! The client's own statement is only parsed and bound, so it fails and is described as on one server.
 
 pub(crate) mod copy;
+mod keys;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat;
@@ -16,7 +17,7 @@ use synapse_shard_relay::{
     Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Moments, Route, RowSource, Split, with_one_clock};
+use synapse_shard_sql::{Moments, Route, RowSource, Split, names_last_value, with_one_clock};
 
 use crate::checks::Check;
 use crate::decide::{Held, values_of};
@@ -25,9 +26,6 @@ use crate::{checks, distributed, one_cell};
 
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
 const RETURNED_BYTES_MAX: usize = 64 << 20;
-
-/// Connections keep the query for the default keys of so many rows prepared. It has nothing of the client's text.
-const KEPT_KEYS_MAX: usize = 4;
 
 /// A statement that is split, from its `Bind` or `Query` on.
 #[derive(Debug)]
@@ -214,7 +212,10 @@ impl Splitting {
             let Some(mut fragments) = self.divide(turn) else {
                 return turn.binding.refuse_statement(cannot_divide());
             };
-            if self.verdict.session_effects.contains(&SessionEffect::Draws) {
+            let reads = |fragment: &Fragment| names_last_value(&fragment.sql);
+            if fragments.len() > 1 && keys::reads_and_draws(&self.verdict) && fragments.iter().any(reads) {
+                return turn.binding.refuse_statement(keys::reads_in_several_cells());
+            } else if self.verdict.session_effects.contains(&SessionEffect::Draws) {
                 // `currval` is to find what the last row has drawn.
                 fragments.sort_by_key(|fragment| fragment.rows.last() == self.keys.len().checked_sub(1).as_ref());
             }
@@ -266,36 +267,7 @@ impl Splitting {
             let Some(rows) = self.split().rows(&self.sql) else {
                 return turn.binding.refuse_statement(cannot_divide());
             };
-            let (sql, are_defaults) = (
-                rows.keys_of(&missing),
-                missing.iter().all(|row| rows.written(*row).is_none()),
-            );
-            effects::provide_for(&mut turn.binding, &self.verdict)?;
-            synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
-            effects::leaves(&mut turn.binding, &self.verdict.session_effects);
-            effects::leaves(&mut turn.binding, &[SessionEffect::MovesSequence]);
-            turn.routing().has_answered();
-            match str::from_utf8(&sql)
-                .ok()
-                .filter(|_| are_defaults && missing.len() <= KEPT_KEYS_MAX)
-            {
-                Some(sql) => {
-                    let id = blake3::hash(sql.as_bytes())
-                        .as_bytes()
-                        .first_chunk()
-                        .copied()
-                        .map(u128::from_le_bytes);
-                    turn.binding.ask_bound(&Bound::of(sql, &[]).kept_as(id));
-                }
-                None => {
-                    let bound = &with_results_as_text(&self.bound);
-                    let arguments = Arguments {
-                        bound,
-                        ..self.arguments(&sql)
-                    };
-                    turn.binding.run_instead(&arguments, Columns::Hidden);
-                }
-            }
+            keys::compute(turn, &self.verdict, &rows, &missing, self.arguments(&self.sql))?;
         }
         self.keys = shards.into_iter().map(|shard| (shard, None)).collect();
         (self.computing, self.step) = (missing.into(), SplitStep::Computed);
@@ -452,13 +424,4 @@ fn cannot_divide() -> Problem {
         "the statement has rows of several cells, and the endpoint cannot divide it",
     )
     .hint("Send a plain INSERT ... VALUES, or a statement for each shard key.")
-}
-
-/// The rest of a `Bind` without its formats for results.
-fn with_results_as_text(bound: &[u8]) -> Vec<u8> {
-    let rest = formats(bound).map_or(&[][..], |(_, rest)| rest);
-    let length = 2 + values(rest)
-        .map(|value| 4 + value.map_or(0, <[u8]>::len))
-        .sum::<usize>();
-    [&bound[..bound.len().min(bound.len() - rest.len() + length)], &[0; 2]].concat()
 }

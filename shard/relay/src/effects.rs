@@ -45,6 +45,7 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::MayReset(_)
             | SessionEffect::ReadsSetting(_)
             | SessionEffect::LastValue
+            | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
             | SessionEffect::Begins
             | SessionEffect::ListsStatements
@@ -176,6 +177,7 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::LooksUpTypes
             | SessionEffect::TypeByParameter(_)
             | SessionEffect::LastValue
+            | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
             | SessionEffect::Taint
             | SessionEffect::TaintsPlans
@@ -228,7 +230,8 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
         if *session_effect == SessionEffect::TaintsPlans {
             binding.backend.taint = Taint::Plans;
         }
-        if *session_effect == SessionEffect::LastValue {
+        let needs_own_values = matches!(session_effect, SessionEffect::LastValue | SessionEffect::DrawsOwn);
+        if needs_own_values {
             sequences::reads_last_values(binding)?;
         }
         let is_unseen = matches!(
@@ -241,7 +244,7 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
         // A new session has no cached numbers on a server either.
         let is_first_draw = *session_effect == SessionEffect::Draws && binding.relay.draws == 0;
         if is_first_draw
-            || matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws)
+            || (needs_own_values || *session_effect == SessionEffect::Draws)
                 && binding.relay.last_values == LastValues::Own
         {
             sequences::make_own(binding, verdict.effect)?;

@@ -214,7 +214,7 @@ impl Binding<'_> {
         if session_effects.contains(&SessionEffect::WritesLargeObject) {
             one_node::refuse_large_object(self)?;
         }
-        if session_effects.contains(&SessionEffect::LastValue) {
+        if session_effects.contains(&SessionEffect::LastValue) || session_effects.contains(&SessionEffect::DrawsOwn) {
             sequences::make_own(self, Effect::Utility)?;
         }
         self.drain()?;

@@ -47,7 +47,7 @@ pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal 
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
 pub use seed::{Seed, Seeds};
-pub use split::{InsertRows, RowSource, Split};
+pub use split::{InsertRows, RowSource, Split, names_last_value};
 pub use tables::{
     Argument, Distribution, Footprint, ForeignKey, KeyType, Relation, Sharded, Shards, Tables, UniqueKey,
 };

@@ -1,11 +1,14 @@
 //! An `INSERT` or a `COPY` whose rows can lie in several cells. Each cell gets the client's own text, with its rows only.
 
+mod draws;
 mod sources;
 
 use std::ops::Range;
 
 use crate::pieces::{Piece, pieces};
 use crate::{Key, KeyType, literal};
+
+pub use draws::names_last_value;
 
 /// A statement that only adds rows to one sharded table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,8 +160,11 @@ impl InsertRows<'_> {
     /// The key of a row as the client has written it, unless it is to be the column's default.
     #[must_use]
     pub fn written(&self, row: usize) -> Option<&[u8]> {
-        let item = &self.sql[self.rows[row].get(self.split.position?)?.clone()];
-        Some(item).filter(|item| !item.eq_ignore_ascii_case(b"default"))
+        Some(&self.sql[self.place_of_key(row)?]).filter(|item| !item.eq_ignore_ascii_case(b"default"))
+    }
+
+    fn place_of_key(&self, row: usize) -> Option<Range<usize>> {
+        self.rows[row].get(self.split.position?).cloned()
     }
 
     /// A query that computes the keys of these rows, in this order. It gives each as SQL, its shard, and

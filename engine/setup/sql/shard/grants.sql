@@ -6,7 +6,8 @@ GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text),
     synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
     synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table,
     synapse.unshard_table, synapse.change_own_kind, synapse.last_draw, synapse.key_length, synapse.moments,
-    synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;
+    synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants,
+    synapse.require_no_draw TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served, synapse.refuse_strays,
     synapse.refuse_rows, synapse.exact_text, synapse.rows_of, synapse.form_of, synapse.first_value, synapse.any_value,
     synapse.now, synapse.relation_named, synapse.meanings, synapse.plan_for_rows, synapse.transaction_timestamp,

@@ -270,6 +270,45 @@ AS $$ BEGIN RETURN (
      WHERE relation = p_table AND (attidentity <> '' OR coalesce(adbin, typdefaultbin)::text LIKE '%:funcid 1574 %'));
 END $$;
 
+-- An endpoint computes the keys of new rows first, and these read the last values of p_read. A null stands for any
+-- sequence. This fails if one server could have drawn from such a one by then: for a default, or in what the other
+-- values of the statement call. p_drawn has the arguments of their nextval, and p_called the names of the rest.
+CREATE OR REPLACE FUNCTION synapse.require_no_draw(p_table regclass, p_has_several boolean, p_read regclass[],
+                                                   p_drawn regclass[], p_called name[]) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (
+        WITH earlier AS (
+            SELECT d.oid, attnum, coalesce(adbin, typdefaultbin)::text AS tree,
+                   coalesce(pg_get_expr(adbin, adrelid), pg_get_expr(typdefaultbin, 0)) AS source,
+                   CASE WHEN attidentity <> '' THEN pg_get_serial_sequence(root::text, attname) END AS identity
+              FROM synapse.all_kinds
+              JOIN pg_attribute ON attrelid = relation AND (attnum < key OR p_has_several)
+              JOIN pg_type t ON t.oid = atttypid
+              LEFT JOIN pg_attrdef d ON (adrelid, adnum) = (attrelid, attnum)
+             WHERE relation = p_table AND attnum <> key)
+        SELECT FROM unnest(p_read) AS it, unnest(p_drawn) AS drawn WHERE coalesce(it = drawn, true)
+        UNION ALL
+        SELECT FROM earlier, unnest(p_read) AS it LEFT JOIN pg_class c ON c.oid = it
+         WHERE identity IS NOT NULL AND coalesce(identity = it::text, true)
+            OR tree LIKE '%:funcid 1574 %' AND coalesce(strpos(source, relname) > 0, true)
+        UNION ALL
+        SELECT FROM pg_proc p
+         WHERE (proname = ANY (p_called)
+                OR p.oid IN (SELECT refobjid FROM pg_depend JOIN earlier ON objid = earlier.oid
+                              WHERE (classid, refclassid) = ('pg_attrdef'::regclass, 'pg_proc'::regclass))
+                OR p.oid IN (SELECT tgfoid FROM pg_trigger
+                              WHERE tgrelid = p_table AND tgtype & 7 = 7 AND p_has_several))
+           AND (prosrc ~* 'nextval|setval' OR prosqlbody::text LIKE '%:funcid 1574 %')) THEN
+        RAISE feature_not_supported USING
+            MESSAGE = format('the shard key of %s reads a sequence from which the statement also draws', p_table),
+            DETAIL = 'With several cells the key is computed before the other columns, so it would get another value.',
+            HINT = 'Draw the number in a statement of its own, or take it from RETURNING.';
+    END IF;
+    RETURN true;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OUT key smallint)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN SELECT k.relation, k.key INTO relation, key FROM synapse.kinds k WHERE k.relation = p_table; END $$;

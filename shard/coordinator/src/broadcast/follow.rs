@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
+use synapse_shard_relay::sequences;
+use synapse_shard_router::Schema;
 use synapse_shard_twophase::WriterRequest;
 
 use crate::branches::ask::{Asker, Failure, all_or_worst};
@@ -80,7 +82,12 @@ async fn batch(branches: &mut Branches<'_, impl Cells>, batch: &str, cells: &[Ce
     let (asker, mut asked) = (branches.asker(), Vec::new());
     for branch in branches.connections.parked.iter_mut() {
         if followers.contains(&branch.node().cell()) {
-            let [before, after] = sync::catch_up_around(&mut turn_on(branches.cells, branch));
+            let turn = &mut turn_on(branches.cells, branch);
+            // The cell moves a new or changed sequence to its own numbers, and `currval` would show that.
+            if turn.distributed().broadcasting.schema() == Schema::Changed {
+                sequences::disown(&mut turn.binding);
+            }
+            let [before, after] = sync::catch_up_around(turn);
             asked.push(follow_in(
                 &asker,
                 branch,
