@@ -145,6 +145,7 @@ pub(crate) fn takes_ready(turn: &mut Turn<'_>, status: Status) -> bool {
         .state
         .distributed()
         .is_some_and(|distributed| distributed.broadcasting.is_due());
+    let is_check_due = turn.state.distributed().is_some_and(|all| all.is_check_due);
     let Stalled = match (is_open, is_implicit) {
         (true, _) if turn.state.progress.framing.take_commit() => {
             turn.exchange().owed = Some(b"COMMIT\0".to_vec());
@@ -153,6 +154,7 @@ pub(crate) fn takes_ready(turn: &mut Turn<'_>, status: Status) -> bool {
         (true, true) => commit::begin(turn),
         (false, true) => turn.pause(Task::RollBack),
         (true, false) if is_due => turn.pause(Task::Broadcast),
+        (true, false) if is_check_due => turn.pause(Task::CheckConstraints),
         (_, false) => return false,
     };
     true

@@ -304,7 +304,12 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     let refusal = refusal(follow::changes(branches, Round::Statement).await)?;
     branches.connections.activate(here);
     branches.resume();
-    let mut turn = branches.turn();
+    go_on(&mut branches.turn(), refusal);
+    Ok(())
+}
+
+/// The other cells have followed a statement, within its exchange or at its end.
+pub(crate) fn go_on(turn: &mut Turn<'_>, refusal: Option<Problem>) {
     match (refusal, turn.exchange().phase == Phase::Closed) {
         (Some(problem), false) => turn.refuse(problem),
         (None, false) => {
@@ -319,5 +324,4 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
             turn.binding.end_exchange_again();
         }
     }
-    Ok(())
 }

@@ -14,7 +14,7 @@ use crate::multi_cell::retries::SnapshotRetries;
 use crate::multi_cell::{Query, run};
 use crate::port::{Cells, Host};
 use crate::split::copy;
-use crate::{broadcast, commit, each_cell, one_cell};
+use crate::{broadcast, commit, constraints, each_cell, one_cell};
 
 /// Work on a transaction's connections. The client's message stays where it is meanwhile, and is tried again afterwards.
 #[derive(Debug)]
@@ -23,6 +23,8 @@ pub(crate) enum Task {
     Switch(CellName),
     /// The other branches undo what the present one has undone.
     Undo,
+    /// They check the constraints that have become immediate.
+    CheckConstraints,
     /// The other branches begin these `COPY`s.
     BeginCopies(Vec<(CellName, String)>),
     /// They get the data that has come.
@@ -188,6 +190,7 @@ async fn carry_out(branches: &mut Branches<'_, impl Cells>, task: Task) -> Resul
     match task {
         Task::Switch(cell) => one_cell::switch(branches, cell).await,
         Task::Undo => branches.undo().await,
+        Task::CheckConstraints => constraints::check(branches).await,
         Task::BeginCopies(texts) => copy::begin_others(branches, texts).await,
         Task::Copy => copy::feed_others(branches).await,
         Task::Broadcast => broadcast::run(branches).await,

@@ -15,6 +15,7 @@ use synapse_shard_relay::settings::literal;
 use synapse_shard_relay::{Problem, Settings};
 
 use crate::broadcast::Broadcasting;
+use crate::constraints;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Reads;
 use crate::routing::Isolation;
@@ -23,6 +24,8 @@ use crate::split::Splitting;
 
 /// Each further cell gets all open savepoints, and all settings.
 const FOLLOWED_MAX: usize = 10_000;
+
+const READ_ONLY: &str = "transaction_read_only";
 
 /// Why no further cell can follow a transaction, and the way out.
 type Barrier = (&'static str, &'static str);
@@ -48,6 +51,8 @@ pub(crate) struct Distributed {
     sent: VecDeque<Control>,
     /// Whether the present branch has undone something that the others still have.
     has_undone: bool,
+    /// Whether it was sent a `SET CONSTRAINTS … IMMEDIATE` that the others lack.
+    pub(crate) is_check_due: bool,
     /// The settings that statements have named.
     names: BTreeSet<String>,
     /// Whether code may have changed other settings.
@@ -58,6 +63,8 @@ pub(crate) struct Distributed {
     settings: Option<(u64, Settings)>,
     /// Known once the first branch has been asked.
     pub(crate) statement_timeout: Option<Duration>,
+    /// Whether it may write, although its session's transactions are read-only by default.
+    overrides_read_only: bool,
     obstacle: Option<Barrier>,
     pub(crate) reads: Reads,
     /// The cells of portals and cursors.
@@ -129,6 +136,7 @@ impl Distributed {
     /// A statement has failed in this cell.
     pub(crate) fn failed(&mut self, cell: CellName) {
         self.sent.clear();
+        self.is_check_due = false;
         self.savepoints.fail(followers(&mut self.branches, cell));
         self.undone();
     }
@@ -201,6 +209,12 @@ impl Distributed {
 
     pub(crate) fn has_named(&self, setting: &str) -> bool {
         self.names.contains(setting)
+    }
+
+    /// Unlike any other setting, `READ ONLY` ends when the savepoint is released in which a branch has got it.
+    pub(crate) fn may_end_read_only(&self, verdict: &Verdict) -> bool {
+        let is_release = |control: &Control| matches!(control, Control::Release(_));
+        self.has_named(READ_ONLY) && verdict.controls.iter().any(is_release)
     }
 
     /// Why no further cell can take part, at this isolation level.
@@ -279,6 +293,7 @@ pub(crate) fn note_statement(turn: &mut Turn<'_>, verdict: &Verdict) {
         return;
     };
     distributed.holds_lock |= verdict.takes_lock;
+    distributed.is_check_due |= !distributed.is_alone() && verdict.controls.iter().any(constraints::is_check);
     let is_query = verdict.route.as_ref().is_some_and(|route| route.crossing.is_some());
     distributed.has_locked |= verdict.effect == Effect::Write || verdict.takes_lock && is_query;
     if let Some(route) = verdict
@@ -328,7 +343,7 @@ pub(crate) fn note_statement(turn: &mut Turn<'_>, verdict: &Verdict) {
         let settings = turn.binding.relay.settings().iter();
         distributed.names.extend(settings.map(|(name, _)| name.to_owned()));
     }
-    if changes_session(verdict) || rolls_back_to_savepoint(verdict) {
+    if changes_session(verdict) || rolls_back_to_savepoint(verdict) || distributed.may_end_read_only(verdict) {
         distributed.version += 1;
         turn.state.path.may_change();
     }

@@ -34,6 +34,7 @@ mod branches;
 mod broadcast;
 mod checks;
 mod commit;
+mod constraints;
 mod coordinator;
 mod decide;
 mod dispatcher;

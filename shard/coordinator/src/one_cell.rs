@@ -8,6 +8,7 @@ use synapse_shard_router::Target;
 
 use crate::branches::Branches;
 use crate::branches::ask::{Failure, refusal};
+use crate::constraints;
 use crate::coordinator::Task;
 use crate::decide::Held;
 use crate::dispatcher::Turn;
@@ -122,10 +123,23 @@ fn join(turn: &mut Turn<'_>, cell: CellName, verdict: Option<&Verdict>) -> Resul
              works only for rows of cell main.",
         ),
         Some(obstacle) => obstacle,
+        None if !distributed.is_alone() && verdict.is_some_and(constraints::undoes_check) => (
+            "The other cells would not check their constraints before the text rolls back.",
+            "Send ROLLBACK TO as a statement of its own.",
+        ),
         None if is_away && distributed.has_named_settings() && rolls_back && effect != Some(Effect::Local) => (
             "The cell would lose the transaction's settings in the middle of the text.",
             "Send ROLLBACK TO as a statement of its own.",
         ),
+        None if is_away
+            && effect > Some(Effect::Local)
+            && verdict.is_some_and(|it| distributed.may_end_read_only(it)) =>
+        {
+            (
+                "The cell would cease to be read-only in the middle of the text.",
+                "Send RELEASE as a statement of its own.",
+            )
+        }
         None if go_to(turn, cell)? || !rolls_back || cell == here => return Ok(()),
         None => {
             let aborted = "current transaction is aborted, commands ignored until end of transaction block";

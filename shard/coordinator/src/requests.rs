@@ -14,11 +14,12 @@ use crate::decide::Routed;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Answered;
 use crate::split::{Splitting, copy};
-use crate::{broadcast, checks, commit, decide, distributed, multi_cell, one_cell, split};
+use crate::{broadcast, checks, commit, constraints, decide, distributed, multi_cell, one_cell, split};
 
 /// Sends one message, in the cell where it belongs.
 pub(crate) fn send(turn: &mut Turn<'_>, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
     broadcast::follow_before(turn, message.tag)?;
+    constraints::check_before(turn, message.tag)?;
     copy::mirror(turn, message)?;
     if !turn.binding.admit(message)? {
         return Ok(());

@@ -11,6 +11,7 @@ use synapse_shard_router::Schema;
 use synapse_shard_twophase::Id;
 
 use crate::dispatcher::Turn;
+use crate::distributed::READ_ONLY;
 use crate::routing::{Isolation, Routing};
 
 /// The law **a lock outlasts what it guards**: a branch with a lock of the application takes part as one that has written. So the
@@ -24,7 +25,8 @@ const HOLDS_LOCK: &str = "SELECT CASE WHEN pg_catalog.pg_current_xact_id_if_assi
 /// The first row of what a branch is asked when it begins.
 const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
     pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('transaction_read_only'), \
-    extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval)";
+    extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval), \
+    pg_catalog.current_setting('default_transaction_read_only')";
 /// When the first branch has begun. As a rule no other setting has to be passed on.
 const BEGAN: &str = "synapse.began";
 const SET_BEGAN: &str = "SELECT pg_catalog.set_config('synapse.began', $1, true)";
@@ -122,7 +124,7 @@ pub(crate) fn question(turn: &mut Turn<'_>, begin: Begin) -> Option<Vec<Internal
 
 /// Takes the answer to that [`question`]. Returns false if the transaction should first try to do with one cell.
 pub(crate) fn hear_first(routing: &mut Routing, rows: &[Row]) -> bool {
-    let Some(([began, isolation, read_only, timeout], named)) =
+    let Some(([began, isolation, read_only, timeout, by_default], named)) =
         rows.split_first().map(|(first, rest)| (&first[..], rest))
     else {
         return false;
@@ -140,9 +142,10 @@ pub(crate) fn hear_first(routing: &mut Routing, rows: &[Row]) -> bool {
         }
     }
     if read_only.as_deref() == Some("on") {
-        settings.set("transaction_read_only", b"on");
+        settings.set(READ_ONLY, b"on");
     }
     let distributed = &mut routing.distributed;
+    distributed.overrides_read_only = (read_only.as_deref(), by_default.as_deref()) == (Some("off"), Some("on"));
     // A rollback takes a value back. The other cells have to hear of that too.
     distributed
         .names
@@ -165,10 +168,16 @@ pub(crate) fn hear_first(routing: &mut Routing, rows: &[Row]) -> bool {
 pub(crate) fn open(turn: &mut Turn<'_>) -> Vec<InternalSql> {
     let cell = turn.cell();
     turn.distributed().branches.remove(&cell);
-    let begin = match turn.state.isolation() {
-        Isolation::ReadCommitted | Isolation::Serializable => "BEGIN ISOLATION LEVEL READ COMMITTED",
-        Isolation::RepeatableRead => "BEGIN ISOLATION LEVEL REPEATABLE READ",
+    let level = match turn.state.isolation() {
+        Isolation::ReadCommitted | Isolation::Serializable => "READ COMMITTED",
+        Isolation::RepeatableRead => "REPEATABLE READ",
     };
+    let mode = if turn.distributed().overrides_read_only {
+        " READ WRITE"
+    } else {
+        ""
+    };
+    let begin = &format!("BEGIN ISOLATION LEVEL {level}{mode}");
     let (mut statements, settings) = take_missing(turn);
     let began = settings
         .as_ref()

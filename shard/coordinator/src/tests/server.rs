@@ -183,6 +183,7 @@ impl Link {
             "INSERT" => "INSERT 0 1".to_owned(),
             "UPDATE" | "DELETE" => format!("{verb} 1"),
             "COMMIT" if self.status == b'E' => "ROLLBACK".to_owned(),
+            "SET" if sql.starts_with("SET CONSTRAINTS") => "SET CONSTRAINTS".to_owned(),
             _ => verb.to_owned(),
         };
         self.answer(FromServer::CommandComplete, (tag + "\0").as_bytes());
@@ -219,7 +220,7 @@ impl Link {
             .bits();
         let snapshot = format!("1|{serves}|{serves}|{serves}|");
         match (brief(sql)?.as_str(), self.wrote) {
-            ("(settings)", _) => row(&["1.000000", "read committed", "off", "0"]),
+            ("(settings)", _) => row(&["1.000000", "read committed", "off", "0", "off"]),
             ("(meanings)", _) => row(&[MEANINGS]),
             ("(snapshot)", _) => row(&[&format!("{snapshot}|")]),
             ("(look)", _) => row(&[
