@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_audit::{Filter, Head, Verdict};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_membership::{Malformed, Request, Respondent, Response, Subject};
+use synapse_wal_retry::{Schedule, poll};
 use tokio::time::timeout;
 
 use super::{AuditError, Auditor, heads, reading, schema};
@@ -18,6 +19,9 @@ use super::{AuditError, Auditor, heads, reading, schema};
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The log is read also while the server does not answer.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// It is read also without the metadata log. Other nodes have linked by then.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// It travels as JSON, like its answer.
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,6 +42,14 @@ impl Auditor {
         &self,
         question: Question,
     ) -> BTreeMap<NodeId, Result<T, AuditError>> {
+        // A daemon that has just started would take itself for the only member.
+        let is_open = || async { self.membership.states().is_some() };
+        poll(
+            "the metadata log",
+            Schedule::every(POLL_INTERVAL).within(OPEN_TIMEOUT),
+            is_open,
+        )
+        .await;
         let (me, state) = (self.shared.me, self.membership.state());
         let mut nodes = state.map_or_else(
             || Vec::from_iter(self.shared.members().origins()),
