@@ -294,15 +294,19 @@ BEGIN
          WHERE identity IS NOT NULL AND coalesce(identity = it::text, true)
             OR tree LIKE '%:funcid 1574 %' AND coalesce(strpos(source, relname) > 0, true)
         UNION ALL
-        SELECT FROM pg_proc p
+        SELECT FROM pg_proc p JOIN pg_language l ON l.oid = prolang
          WHERE (proname = ANY (p_called)
                 OR p.oid IN (SELECT refobjid FROM pg_depend JOIN earlier ON objid = earlier.oid
                               WHERE (classid, refclassid) = ('pg_attrdef'::regclass, 'pg_proc'::regclass))
                 OR p.oid IN (SELECT tgfoid FROM pg_trigger
-                              WHERE tgrelid = p_table AND tgtype & 7 = 7 AND p_has_several))
-           AND (prosrc ~* 'nextval|setval' OR prosqlbody::text LIKE '%:funcid 1574 %')) THEN
+                              WHERE tgrelid = p_table AND tgtype & 6 = 6 AND (tgtype & 1 = 0 OR p_has_several)))
+           AND pronamespace <> 'synapse'::regnamespace
+           -- A body can draw without saying so, by a further call or an INSERT. It must be volatile for that.
+           AND (prosrc ~* 'nextval|setval' OR prosqlbody::text LIKE '%:funcid 1574 %'
+                OR provolatile = 'v' AND lanname NOT IN ('internal', 'c')
+                   AND pronamespace <> 'pg_catalog'::regnamespace)) THEN
         RAISE feature_not_supported USING
-            MESSAGE = format('the shard key of %s reads a sequence from which the statement also draws', p_table),
+            MESSAGE = format('the shard key of %s reads a sequence from which the statement can also draw', p_table),
             DETAIL = 'With several cells the key is computed before the other columns, so it would get another value.',
             HINT = 'Draw the number in a statement of its own, or take it from RETURNING.';
     END IF;
