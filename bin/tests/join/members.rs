@@ -172,3 +172,28 @@ async fn a_peer_with_two_addresses_is_linked_again_after_it_was_down() {
     let log = std::fs::read_to_string(&cluster.node("n1").log).unwrap();
     assert!(!log.contains("another incarnation"), "{log}");
 }
+
+/// The link to the former address is up again when the members agree on the new one, and ends with its dialling.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_joins_again_under_another_address_is_linked_again() {
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
+    until_members(&cluster, "n1", &["n1", "n2", "n3"]).await;
+    let former = cluster.node("n3").link.clone();
+    // Nothing listens there, so n1 has only the agreed address.
+    let outdated = |text: &str| text.replace(&former, "127.0.0.1:1");
+    cluster.reconfigure("n1", outdated).await;
+    let address = former.replace("127.0.0.1", "localhost");
+    let moved = |text: &str| text.replace("[cluster]\n", &format!("[cluster]\nadvertise = \"{address}\"\n"));
+    cluster.reconfigure("n3", moved).await;
+    cluster.until_ready().await;
+
+    done(&cluster, "n3", &REPLACE);
+    let is_linked = |line: &str| line.contains("linked") && line.ends_with(&address);
+    let log = || std::fs::read_to_string(&cluster.node("n1").log).unwrap();
+    let look = async || log().lines().any(is_linked).then_some(());
+    cluster.until("n1 is linked by the new address", look).await;
+    cluster.until_ready().await;
+    cluster.sql("n3", "INSERT INTO t VALUES (1)").await;
+    cluster.equal(&["t"]).await;
+}

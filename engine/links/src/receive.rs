@@ -101,15 +101,26 @@ async fn once(
         (peer.link, peer.linked) = (Some(link.receiver.clone()), Some(origin));
         peer.trouble = None;
     }
+    let _registered = Registered { shared, origin };
     shared.meet(origin, Some(address));
     backoff.reset();
     tracing::info!(peer = %origin, %address, "linked");
-    let ended = take(shared, link, origin, messages).await;
-    if let Some(peer) = shared.peers().get_mut(&origin.node) {
-        peer.link = None;
+    take(shared, link, origin, messages).await
+}
+
+/// Takes a peer's link back, also when the dialling is cancelled. A peer that counts as linked is not dialled again.
+struct Registered<'a> {
+    shared: &'a Shared,
+    origin: Origin,
+}
+
+impl Drop for Registered<'_> {
+    fn drop(&mut self) {
+        if let Some(peer) = self.shared.peers().get_mut(&self.origin.node) {
+            peer.link = None;
+        }
+        self.shared.wake_applier();
     }
-    shared.wake_applier();
-    ended
 }
 
 /// Waits until the link to a node ends that another of its addresses has led to.
