@@ -301,10 +301,9 @@ BEGIN
                 OR p.oid IN (SELECT tgfoid FROM pg_trigger
                               WHERE tgrelid = p_table AND tgtype & 6 = 6 AND (tgtype & 1 = 0 OR p_has_several)))
            AND pronamespace <> 'synapse'::regnamespace
-           -- A body can draw without saying so, by a further call or an INSERT. It must be volatile for that.
+           -- A body can draw without saying so, by a further call or an INSERT. Even a stable one can call so.
            AND (prosrc ~* 'nextval|setval' OR prosqlbody::text LIKE '%:funcid 1574 %'
-                OR provolatile = 'v' AND lanname NOT IN ('internal', 'c')
-                   AND pronamespace <> 'pg_catalog'::regnamespace)) THEN
+                OR lanname NOT IN ('internal', 'c') AND pronamespace <> 'pg_catalog'::regnamespace)) THEN
         RAISE feature_not_supported USING
             MESSAGE = format('the shard key of %s reads a sequence from which the statement can also draw', p_table),
             DETAIL = 'With several cells the key is computed before the other columns, so it would get another value.',
