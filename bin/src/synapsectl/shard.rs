@@ -170,7 +170,18 @@ fn text(plan: &Plan) -> String {
             .checked_foreign_keys
             .iter()
             .map(|key| format!("note: foreign key {key} lacks the shard key, so a trigger checks each new row\n"));
-        parts.push(notes.collect());
+        let order = plan.shared_sequences.first().map(|name| {
+            format!(
+                "note: the ids of two tenants follow time only within a second; for exact order: \
+                 COMMENT ON SEQUENCE {name} IS 'synapse: exact order'\n"
+            )
+        });
+        let ranges = plan.ranged_sequences.iter().map(|name| {
+            format!(
+                "note: sequence {name} has a CACHE, cycles or descends, so its numbers will be huge outside of main\n"
+            )
+        });
+        parts.push(notes.chain(order).chain(ranges).collect());
     }
     let obstacles = plan
         .obstacles

@@ -97,7 +97,11 @@ impl Raw {
     }
 
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
-        self.socket.write_all(bytes).await.unwrap();
+        match self.socket.write_all(bytes).await {
+            // The next read says so, and a transcript then shows the line at which it has happened.
+            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
+            written => written.unwrap(),
+        }
     }
 
     /// Reads until these tags have come, in this order.

@@ -119,7 +119,12 @@ async fn disturb(
     }
     load.stop();
     let answered = tokio::time::timeout(PATIENCE, clients).await;
-    answered.map_err(|_| "a client gets no answer from a cluster that is well".to_owned())?;
+    answered.map_err(|_| {
+        format!(
+            "a client of {} gets no answer from a cluster that is well",
+            load.waiting()
+        )
+    })?;
     faults.recover().await
 }
 

@@ -53,6 +53,10 @@ locks! {
         decision = 9,
         // Shared by any other commit of a cluster with several cells. A pause of commits takes it exclusively.
         commit = 10,
+        // Held by a transaction that waits for a loan, and whose snapshot cannot show that (`shard/borrow.sql`).
+        loan_answer = 11,
+        // Held by the daemon's session while it waits for such requests.
+        borrower = 12,
     }
 
     // A transaction spells its request to the daemon in these classes (`ddl/turn.sql`).
@@ -70,6 +74,12 @@ locks! {
     // The keys are the upper and the lower half of the last number that the session wants.
     reservation_high = 1_400_456_211 {}
     reservation_low = 1_400_456_212 {}
+    // The key is a sequence that the session has set (`shard/lend.sql`).
+    sequence_set = 1_400_456_213 {}
+    // A session asks for a loan (`shard/borrow.sql`). The keys are the sequence, how many numbers, and a digest of both.
+    loan = 1_400_456_214 {}
+    loan_count = 1_400_456_215 {}
+    loan_proof = 1_400_456_216 {}
 
     // The key is a shard that the transaction writes (`shard/placement.sql`).
     shard = 1_400_456_220 {

@@ -7,7 +7,7 @@ WITH RECURSIVE rel AS (
        AND (n.nspname NOT IN ('synapse', 'information_schema') AND n.nspname !~ '^pg_'
             OR n.nspname = 'synapse'
                AND c.relname IN ('policies', 'schema_versions', 'placement', 'balance', 'cells',
-                                 'commits', 'past_commits', 'parts', 'displaced', 'rivals'))
+                                 'commits', 'past_commits', 'parts', 'spares', 'displaced', 'rivals'))
        AND ($1::text[] IS NULL OR c.relname = ANY ($1::name[]))
 ),
 base(domain, oid, constrained) AS (

@@ -24,11 +24,12 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit 
 AS $$ BEGIN RETURN QUERY
     WITH ours AS MATERIALIZED (
         SELECT pid, classid, objid, granted,
-               mode = 'ExclusiveLock' AND (classid, objid) NOT IN (({lock roles}), ({lock broadcast})) AS is_the_daemons
+               mode = 'ExclusiveLock' AND (classid, objid)
+               NOT IN (({lock roles}), ({lock broadcast}), ({lock loan_answer})) AS is_the_daemons
           FROM pg_locks
          WHERE locktype = 'advisory' AND objsubid = 2
            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (classid = {class cluster} AND objid BETWEEN {key ddl_listener} AND {key commit}
+           AND (classid = {class cluster} AND objid BETWEEN {key ddl_listener} AND {key borrower}
                 OR classid BETWEEN {class wants_ddl_lock} AND {class shard}
                 OR (classid, objid) = ({lock provisional_commit}))),
     -- The daemon only tries `new_code` and `cached_catalog`, so it is not seen to wait.

@@ -116,7 +116,8 @@ END $$;
 
 -- Where each sequence counts on this node. From low to high it may be seen without a word, and all of that counts as
 -- handed out; up to free no other node's numbers stand in its way. Its state is 'own', or 'cached' while sessions may
--- still hold numbers of before, or 'exhausted' or 'too_narrow' when no number is this node's alone.
+-- still hold numbers of before, or 'exhausted' or 'too_narrow' when no number is this node's alone, or 'borrowed'
+-- when main lends them.
 -- Up to floor numbers are of before it was placed.
 CREATE TABLE IF NOT EXISTS synapse.reserved (
     sequence regclass PRIMARY KEY,
@@ -173,6 +174,52 @@ CREATE TABLE IF NOT EXISTS synapse.spans (
     ahead    numeric     NOT NULL,
     planned  timestamptz NOT NULL
 );
+
+-- `lends`: whether the cell main lends the numbers of sequences to the other cells (shard/lend.sql).
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.node'::regclass AND attname = 'lends') THEN
+        ALTER TABLE synapse.node ADD lends boolean NOT NULL DEFAULT false;
+    END IF;
+END $$;
+
+-- On the writer of main: up to where other cells may have numbers, besides their spare ones.
+CREATE TABLE IF NOT EXISTS synapse.loans (sequence regclass PRIMARY KEY, upto bigint NOT NULL);
+
+-- There too: the numbers that a cell may use while main does not answer. They are 'wanted', 'placed' until they are
+-- reserved, 'lent', and at last 'recalled'.
+CREATE TABLE IF NOT EXISTS synapse.lent_spares (
+    sequence regclass,
+    cell     text,
+    state    text NOT NULL,
+    id       bigint,
+    after    bigint,
+    upto     bigint,
+    PRIMARY KEY (sequence, cell)
+);
+
+-- On the writer of another cell: the block that a sequence counts in. Statements that begin after `until` need another.
+-- `asked` is when the cell has asked for the last loan that was not spare.
+CREATE TABLE IF NOT EXISTS synapse.borrowed (
+    sequence regclass    PRIMARY KEY,
+    file     oid         NOT NULL,
+    after    bigint      NOT NULL,
+    upto     bigint      NOT NULL,
+    until    timestamptz NOT NULL,
+    asked    timestamptz
+);
+
+-- What is left of that cell's spare numbers. This table is replicated within the cell.
+CREATE TABLE IF NOT EXISTS synapse.spares (
+    id      bigint  PRIMARY KEY,
+    name    text    NOT NULL,
+    after   bigint  NOT NULL,
+    upto    bigint  NOT NULL,
+    is_used boolean NOT NULL
+);
+
+-- Those of them whose sequence has lost that name.
+CREATE TABLE IF NOT EXISTS synapse.nameless_spares (id bigint PRIMARY KEY);
 
 -- Origins are shared by all databases of a server: only those noted here are ours to drop.
 CREATE TABLE IF NOT EXISTS synapse.origins (name text PRIMARY KEY);

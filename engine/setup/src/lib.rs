@@ -79,8 +79,10 @@ pub const VERSIONS: &str = "schema_versions";
 pub const PLACEMENT: &str = "placement";
 /// The table in it in which each branch of a transaction in several cells notes its commit.
 pub const COMMITS: &str = "commits";
+/// The table in it that has a cell's spare numbers of sequences. Version 0.2.0 lacks it.
+pub const SPARES: &str = "spares";
 /// The replicated tables in it that are empty without a second cell.
-pub const OF_CELLS: [&str; 6] = [PLACEMENT, COMMITS, "past_commits", "parts", "cells", "balance"];
+pub const OF_CELLS: [&str; 7] = [PLACEMENT, COMMITS, "past_commits", "parts", "cells", "balance", SPARES];
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].

@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 17] = [
+const SHARDS: [&str; 20] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -72,6 +72,9 @@ const SHARDS: [&str; 17] = [
     include_str!("../sql/shard/reference.sql"),
     include_str!("../sql/shard/follow.sql"),
     include_str!("../sql/shard/carry.sql"),
+    include_str!("../sql/shard/lend.sql"),
+    include_str!("../sql/shard/borrow.sql"),
+    include_str!("../sql/shard/draws.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
@@ -142,6 +145,10 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.carry, synapse.inherit_turn, synapse.pause_triggers, synapse.pause_domain_checks, \
     synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
+    synapse.lend, synapse.want_spares, synapse.await_spares, synapse.place_spares, synapse.plan_recalls, \
+    synapse.end_recall, synapse.await_borrowers, synapse.loan_requests, synapse.take_loan, synapse.answer_borrowers, \
+    synapse.end_blocks, synapse.hear_setval, synapse.wanted_spares, synapse.replace_spares, synapse.use_spare, \
+    synapse.give_up_spares, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
 

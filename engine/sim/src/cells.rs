@@ -1,6 +1,6 @@
 //! Runs all that two or three cells do together, at once, while nodes and endpoints fail.
 //!
-//! The code is the daemon's for moves (`shard/map`), for commits in several cells, restore points and deadlocks (`shard/twophase`),
+//! The code is the daemon's for moves and loans of ids (`shard/map`), for commits in several cells, restore points and deadlocks (`shard/twophase`),
 //! and for the snapshots of reads. Clients write sharded and reference rows, and change the schema.
 //!
 //! A server is a model of locks and prepared transactions. A cell is a model of what the other worlds prove: a log whose end may
@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! clients, read, point, ids -> branch --.
-//! writer -> parts, moves ---------------+-> cell -> server, database        faults, failover -> cell        verdict
+//! writer -> parts, moves, loans --------+-> cell -> server, database        faults, failover -> cell        verdict
 //! ```
 
 mod branch;
@@ -21,6 +21,7 @@ mod failover;
 mod faults;
 mod ids;
 mod laws;
+mod loans;
 mod moves;
 mod parts;
 mod point;
@@ -66,6 +67,9 @@ pub fn run(seed: u64, setup: Setup) -> Result<Counts, Broken> {
     }
     if world.runs(Workload::Points) {
         world.spawn(point::keep(Rc::clone(&world)));
+    }
+    if world.runs(Workload::Loans) {
+        world.spawn(loans::draw(Rc::clone(&world)));
     }
     world.spawn(ids::watch(Rc::clone(&world)));
     world.tasks.run_until(faults::disturb(Rc::clone(&world)));

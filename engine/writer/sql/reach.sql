@@ -119,6 +119,15 @@ leads (how, name, space, kind, what) AS (
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
     UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)
+    -- No trigger follows a rule that draws, or a default that computes the name of its sequence.
+    UNION ALL
+    SELECT 'write', relname, relnamespace, 'source', 'nextval()'
+      FROM pg_class
+     WHERE oid IN (SELECT ev_class FROM pg_rewrite
+                    WHERE oid >= 16384 AND ev_type <> '1' AND ev_action::text LIKE '%:funcid 1574 %'
+                   UNION ALL
+                   SELECT adrelid FROM pg_attrdef
+                    WHERE adbin::text ~ ':funcid 1574 [^{]*\{(?!CONST)')
     UNION ALL SELECT how, name, space, 'source', printed FROM trees WHERE printed IS NOT NULL
     -- The bytes of a constant that current_setting is called with, behind its header.
     UNION ALL

@@ -21,7 +21,7 @@ pub enum Error {
     /// All that have waited for one reading of the catalogue share its failure.
     #[error(transparent)]
     Catalog(Arc<Error>),
-    /// The [`BranchKeeper`](crate::BranchKeeper) has failed.
+    /// The [`BranchKeeper`](crate::BranchKeeper) or the [`Lender`](crate::Lender) has failed.
     #[error("{0}")]
     Keeper(Box<dyn std::error::Error + Send + Sync>),
     #[error(transparent)]

@@ -58,6 +58,7 @@ pub use error::Error;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
 pub use positions::Positions;
+pub use sequences::lender::{Lender, Loans};
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;
 pub use tenure::Tenure;

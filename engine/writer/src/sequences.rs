@@ -4,6 +4,7 @@
 
 pub(crate) mod drawn;
 pub(crate) mod follower;
+pub(crate) mod lender;
 mod reservation;
 mod reserver;
 
@@ -24,6 +25,7 @@ use crate::error::Error;
 use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::sequences::drawn::Draws;
+use crate::sequences::lender::Loans;
 use crate::sequences::reservation::ReservationFile;
 use crate::sequences::reserver::{Reserver, take};
 
@@ -38,6 +40,7 @@ const WATCHDOG: &str = include_str!("../sql/watchdog.sql");
 pub(crate) struct Sequences {
     pub(crate) file: Arc<ReservationFile>,
     pub(crate) draws: Draws,
+    pub(crate) loans: Arc<Loans>,
     reserver: tokio::sync::Mutex<Option<Reserver>>,
     has_reserved: AtomicBool,
 }
@@ -47,6 +50,7 @@ impl Sequences {
         Sequences {
             file: ReservationFile::new(&local.shared.config.node.data_dir, local.shared.me.incarnation),
             draws: Draws::default(),
+            loans: Arc::default(),
             reserver: tokio::sync::Mutex::default(),
             has_reserved: AtomicBool::new(false),
         }
@@ -142,7 +146,7 @@ impl Sequences {
         let reservation = self.file.stored().await.map_err(Error::Protocol)?;
         let members = local.shared.members();
         // In another cell, a node's first windows would lie within that of the writers of `main`.
-        let is_alone = members.count() == 1 && local.shared.cell().is_main();
+        let is_alone = members.count() == 1 && local.shared.cell().is_main() && !self.loans.are_made();
         if local.config.writes != Writes::One || is_alone && !reservation.exists() {
             return Ok(());
         }
@@ -164,6 +168,7 @@ impl Sequences {
             "SET idle_session_timeout = {idle_ms}; SELECT synapse.begin_writing({})",
             writers_place(local)
         );
+        self.loans.read(&session).await?;
         drawn::note_reserved(&session, &reservation).await?;
         session.batch_execute(&begin).await?;
         let has_lost_members = members.removed().next().is_some() || members.past().next().is_some();

@@ -21,6 +21,7 @@ use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::positions::Positions;
 use crate::sequences::follower;
+use crate::sequences::lender::Loans;
 use crate::tenure::Tenure;
 use crate::waits::LockWaits;
 use crate::{defaults, quorum, status, term};
@@ -40,6 +41,8 @@ pub struct Writer {
     pub branches: Arc<Branches>,
     /// Who waits for whom on this node's server.
     pub lock_waits: Arc<LockWaits>,
+    /// The numbers of sequences that `main` lends to other cells.
+    pub loans: Arc<Loans>,
     pub(crate) host: Arc<FailoverHost>,
     /// How often commits were let go without `remote_apply`, to end a deadlock between nodes.
     pub(crate) deadlocks: AtomicU64,
@@ -61,6 +64,7 @@ impl Writer {
             cell: Arc::clone(&host.cell),
             branches: Arc::clone(&host.branches),
             lock_waits: Arc::clone(&host.lock_waits),
+            loans: Arc::clone(&host.sequences.loans),
             deadlocks: AtomicU64::new(0),
             intruders: Intruders::default(),
             shown: Mutex::new((0, SystemTime::now())),

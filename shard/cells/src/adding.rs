@@ -21,11 +21,11 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::readiness::unfitness;
 use crate::node::Node;
-use crate::placement;
 use crate::rebalance::balance::{Balance, BalanceChange, CAPACITY, When};
 use crate::rebalance::settings::Balancer;
 use crate::status::Progress;
 use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
+use crate::{loans, placement};
 
 /// So many differences of the schemas are named.
 const NAMED_MAX: usize = 10;
@@ -96,6 +96,7 @@ impl Roster {
         if !confirm || !obstacles.is_empty() {
             return Ok(CellPlan::of(obstacles));
         }
+        loans::begin(node, cell).await?;
         // It is rolled back when it is dropped.
         let holder = node.session().await?;
         holder.batch_execute("BEGIN").await?;
@@ -133,6 +134,7 @@ impl Roster {
         let unlike = node.membership.unlike_main(cell).await;
         theirs.extend(unlike.problems.into_iter().chain(unlike.warnings));
         theirs.extend(self.other_passwords(cell).await?);
+        theirs.extend(loans::obstacle(node, cell).await?);
         let ours = unfitness(node, &self.branches.tenure).await?;
         let all = [(CellName::MAIN, ours), (cell, theirs)].into_iter();
         Ok(all

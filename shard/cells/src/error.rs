@@ -63,6 +63,10 @@ pub enum Error {
     #[error("{0} has changed; hint: try again")]
     IndexChanged(String),
 
+    // Loans.
+    #[error("its spare numbers are being recalled")]
+    SparesMoving,
+
     // Moves.
     #[error("it was cancelled")]
     Cancelled,

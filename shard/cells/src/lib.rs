@@ -25,6 +25,7 @@ mod audit;
 mod commits;
 mod error;
 mod ids;
+mod loans;
 mod members;
 mod messages;
 mod moves;

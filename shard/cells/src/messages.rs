@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_engine_membership::Subject;
 use synapse_engine_schema::Snapshot;
-use synapse_shard_map::{Request, ShardSet};
+use synapse_shard_map::{Recall, Request, ShardSet, SpareId, Want};
 use synapse_shard_twophase::{Decision, Id};
 
 use crate::audit::duplicates::KeyQuestion;
@@ -102,4 +102,10 @@ pub(crate) enum OfWriter {
     Keys(String, KeyQuestion),
     /// `BTreeMap<String, Vec<u8>>`: a digest of each role's stored password.
     Passwords,
+    /// `Vec<Option<Block>>`, from `main`.
+    Lend(Vec<Want<String>>),
+    /// `Vec<(String, Option<Spare>)>`, from `main`, to a cell that has these spare numbers untouched.
+    Spares(Vec<(String, Option<SpareId>)>),
+    /// `Vec<Returned>`, to `main`.
+    Recall(Vec<Recall<String>>),
 }

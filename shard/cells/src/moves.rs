@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::adding::Roster;
 use crate::error::Error;
+use crate::loans::borrower::CellBorrower;
 use crate::messages::OfWriter;
 use crate::moves::term::{StepError, Term};
 use crate::node::Node;
@@ -50,9 +51,9 @@ pub(crate) struct MoveRunner {
 }
 
 impl MoveRunner {
-    pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure, borrower: Arc<CellBorrower>) -> Self {
         MoveRunner {
-            term: Term::new(node, tenure),
+            term: Term::new(node, tenure, borrower),
             order: watch::Sender::default(),
         }
     }

@@ -18,7 +18,7 @@ use crate::points::archive::Archiver;
 use crate::status::{Cell, Overview};
 use crate::writers::Writers;
 use crate::writing::Writing;
-use crate::{commits, ids};
+use crate::{commits, ids, loans};
 
 /// How often a writer looks for a move that nobody runs.
 pub(crate) const RECOVER_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,6 +42,7 @@ impl Moves {
         let writers = Arc::new(Writers::new(Arc::new(Node::new(shared, membership, writer))));
         writers.node.membership.answered_by(&writers);
         writers.node.writer.branches.kept_by(Arc::downgrade(&writers) as _);
+        writers.node.writer.loans.made_by(Arc::downgrade(&writers) as _);
         Arc::new(Moves {
             writers,
             overview: Mutex::default(),
@@ -95,6 +96,9 @@ impl Moves {
         if self.writers.node.hangs() == 1 {
             return Some(HUNG.to_owned());
         }
+        if let Some(why) = writing.borrower.warning() {
+            return Some(why);
+        }
         if let Some(why) = writing.policies.failure() {
             return Some(format!(
                 "this cell does not have a policy of main yet, and tries again: {why}"
@@ -134,6 +138,7 @@ impl Moves {
                 () = self.keep_overview() => {}
                 () = ids::watch(&self.writers) => {}
                 () = self.offer_carriers() => {}
+                () = loans::watch(&self.writers) => {}
                 () = self.write() => {}
             }
             Ok(())

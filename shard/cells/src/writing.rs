@@ -13,6 +13,8 @@ use crate::audit::{self, Contents, duplicates};
 use crate::commits::Branches;
 use crate::error::Error;
 use crate::ids::{self, Inserts};
+use crate::loans::borrower::CellBorrower;
+use crate::loans::lender::Desk;
 use crate::messages::{OfWriter, Response};
 use crate::moves::MoveRunner;
 use crate::moves::readiness::Readiness;
@@ -38,20 +40,25 @@ pub(crate) struct Writing {
     roster: Roster,
     hold: Hold,
     inserts: Inserts,
+    desk: Desk,
+    pub(crate) borrower: Arc<CellBorrower>,
 }
 
 impl Writing {
     pub(crate) fn new(node: &Arc<Node>, tenure: Tenure) -> Self {
         let branches = Arc::new(Branches::new(Arc::clone(node), tenure.clone()));
         let balancer = Arc::new(Balancer::new(Arc::clone(node), tenure.clone()));
+        let borrower = Arc::new(CellBorrower::new(Arc::clone(node), tenure.clone()));
         Writing {
             node: Arc::clone(node),
-            moves: MoveRunner::new(Arc::clone(node), tenure.clone()),
+            moves: MoveRunner::new(Arc::clone(node), tenure.clone(), Arc::clone(&borrower)),
             points: Points::default(),
             policies: PolicyFollower::default(),
             roster: Roster::new(&branches, &balancer),
             hold: Hold::default(),
             inserts: Inserts::default(),
+            desk: Desk::default(),
+            borrower,
             tenure,
             branches,
             balancer,
@@ -70,7 +77,7 @@ impl Writing {
             if self.node.shared.cell().is_main() {
                 tokio::join!(self.rebalancer(writers).run(), self.point_maker(writers).run());
             } else {
-                self.policies.run(&self.node).await;
+                tokio::join!(self.policies.run(&self.node), self.borrower.run());
             }
         };
         tokio::join!(self.moves.run(&self.roster), self.branches.run(), of_cell);
@@ -111,6 +118,9 @@ impl Writing {
             OfWriter::Keys(index, question) => Response::of(&duplicates::keys(node, &index, question).await?),
             OfWriter::Written(since) => Response::of(&self.inserts.written(node, since).await?),
             OfWriter::IdsMet(ahead) => Response::of(&ids::ids_met(node, &ahead).await?),
+            OfWriter::Lend(wants) => Response::of(&self.desk.lend(node, &wants).await?),
+            OfWriter::Spares(had) => Response::of(&self.desk.spares(node, asker, had).await?),
+            OfWriter::Recall(recalls) => Response::of(&self.borrower.give_back(&recalls).await?),
             OfWriter::Point(name) => Response::of(&self.point_maker(writers).make(name).await?),
             OfWriter::OfPoint(step) => self.hold.step(&self.branches, step).await?,
             OfWriter::Remove(cell, confirm) => Response::of(&roster.remove(cell, confirm).await?),

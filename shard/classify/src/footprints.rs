@@ -84,6 +84,10 @@ impl Sources {
         let mut users = HashMap::<(Use, String), Vec<(Use, &str)>>::new();
         for (how, name, code) in &self.code {
             open.push((*how, name.as_str(), own_footprint(code, &of_rows)));
+            // Another cell would not keep it to the numbers that it has borrowed.
+            if tables.loans.is_some() && draws_by_itself(code) {
+                open.push((*how, name.as_str(), Found::at(Footprint::MAIN)));
+            }
             for (used, word) in &code.uses {
                 for used in [*used].into_iter().chain((*used == Use::Write).then_some(Use::Read)) {
                     users.entry((used, word.clone())).or_default().push((*how, name));
@@ -174,6 +178,11 @@ fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
         }
     }
     footprints
+}
+
+/// A column's default has the triggers of its table, and does not count.
+fn draws_by_itself(code: &Code) -> bool {
+    code.own.has(Leaves::MOVES_SEQUENCE) && code.uses.iter().any(|(_, word)| word == "nextval")
 }
 
 fn changes_schema(code: &Code) -> bool {

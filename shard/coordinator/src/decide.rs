@@ -8,12 +8,13 @@ use synapse_shard_map::{Found, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
 use synapse_shard_relay::wire::{formats, values};
 use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Step};
-use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Values};
+use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Target, Values};
 use synapse_shard_sql::{Broadcast, Obstacle, Route};
 
 use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
+use crate::split::ids;
 use crate::{broadcast, each_cell, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
@@ -78,6 +79,9 @@ fn run(
         schema,
     );
     let placed = match seed::check(turn, &route, decision) {
+        Decision::OneCell(Target::Cell(cell)) if !cell.is_main() && ids::are_in_main_only(turn, &route) => {
+            return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
+        }
         Decision::OneCell(target) => one_cell::place(turn, target, needs, verdict).map(|()| Broadcast::None),
         Decision::SplitInsert => return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY))),
         Decision::MultiCellQuery => return Ok(Routed::MultiCellQuery),

@@ -10,6 +10,7 @@ use synapse_shard_relay::{
     Binding, DIVERGED, Direct, Driver, Ended, Exchange, Need, Phase, Problem, Relay, Room, Sent, Stalled, Status, Step,
     rolled_back,
 };
+use synapse_shard_sql::Redirects;
 
 use crate::broadcast::Framing;
 use crate::coordinator::Task;
@@ -308,6 +309,12 @@ impl<'a> Turn<'a> {
     pub(crate) fn refuse(&mut self, problem: Problem) {
         self.binding.refuse(problem);
         self.binding.backend.flush();
+    }
+
+    /// The functions that would know only the server in use.
+    pub(crate) fn redirects(&self) -> Redirects {
+        let is_later = self.state.first_branch().is_some_and(|first| first != self.cell());
+        (Redirects::SETS.with(Redirects::CLOCK, is_later)).with(Redirects::DRAWS, !self.cell().is_main())
     }
 
     /// If the work draws from a sequence, a later `currval` is routed to the same cell.

@@ -222,8 +222,17 @@ impl FinalQuery {
         routed: Routed,
     ) -> Result<Option<Check>, Stalled> {
         let Routed::Whole(check) = routed else {
-            let what = "the INSERT has a subquery or a LIMIT, and its rows lie in several cells or have no plain key";
-            let hint = "Send a statement for each shard key, or use INSERT ... SELECT.";
+            let (what, hint) = match verdict.route.as_ref().and_then(|route| route.main.as_ref()) {
+                Some(name) => (
+                    format!("the INSERT needs the cell main for {name}, and has rows of another cell"),
+                    "Call a function in a statement of its own, or write its nextval into the INSERT or a default.",
+                ),
+                None => (
+                    "the INSERT has a subquery or a LIMIT, and its rows lie in several cells or have no plain key"
+                        .to_owned(),
+                    "Send a statement for each shard key, or use INSERT ... SELECT.",
+                ),
+            };
             return turn
                 .binding
                 .refuse_statement(Problem::new("0A000", what).hint(hint))

@@ -3,6 +3,7 @@
 //! The client's own statement is only parsed and bound, so it fails and is described as on one server.
 
 pub(crate) mod copy;
+pub(crate) mod ids;
 mod keys;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +18,7 @@ use synapse_shard_relay::{
     Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Moments, Route, RowSource, Split, names_last_value, with_one_clock};
+use synapse_shard_sql::{Ids, Moments, Route, RowSource, Split, names_last_value};
 
 use crate::checks::Check;
 use crate::decide::{Held, values_of};
@@ -43,6 +44,10 @@ pub(crate) struct Splitting {
     keys: Vec<(Option<Shard>, Option<Vec<u8>>)>,
     /// The rows whose keys are being computed.
     computing: VecDeque<usize>,
+    /// The other numbers that one server draws for all cells.
+    ids: Vec<Ids>,
+    /// That server's cell, and the shards of the other cells that have still to hear of it.
+    drawing: Option<(CellName, Vec<ShardSet>)>,
     last_draw: LastDraw,
     fragments: Vec<Fragment>,
     /// How many fragments have been sent.
@@ -60,6 +65,8 @@ enum SplitStep {
     Bound,
     Described,
     Computed,
+    /// The rows have their ids.
+    Numbered,
     /// The cells will read the same times.
     Timed,
     Divided,
@@ -71,7 +78,7 @@ enum SplitStep {
 enum LastDraw {
     /// In the cell of the last row.
     Row,
-    /// Where that row's key was computed.
+    /// Where that row's key or id was computed.
     Key,
     /// Nowhere: one server would have drawn the key after another column.
     Both,
@@ -98,6 +105,8 @@ impl Splitting {
             step: SplitStep::Bound,
             keys: Vec::new(),
             computing: VecDeque::new(),
+            ids: Vec::new(),
+            drawing: None,
             last_draw: LastDraw::Row,
             fragments: Vec::new(),
             sent: 0,
@@ -154,7 +163,7 @@ impl Splitting {
         self.keys.iter().filter_map(|(shard, _)| *shard).collect()
     }
 
-    /// Takes a row of the query for keys or for times, or an answer to a fragment.
+    /// Takes a row of a query for keys, ids or times, or an answer to a fragment.
     pub(crate) fn hear(&mut self, message: Response<'_>, relay: &Relay) {
         match (
             message.tag,
@@ -170,6 +179,11 @@ impl Splitting {
                     Some(b"key") => LastDraw::Key,
                     _ => LastDraw::Both,
                 };
+            }
+            (FromServer::DataRow, None) if self.step == SplitStep::Numbered => {
+                if let Some(ids) = self.ids.iter_mut().find(|ids| ids.values.len() < ids.rows.len()) {
+                    ids.values.extend(values(message.body).flatten().map(<[u8]>::to_vec));
+                }
             }
             (FromServer::DataRow, None) if self.step == SplitStep::Timed => {
                 if let Some(moments) = self.moments()
@@ -206,6 +220,9 @@ impl Splitting {
             self.read_keys(turn)?;
         }
         if self.step == SplitStep::Computed {
+            self.draw_ids(turn)?;
+        }
+        if self.step == SplitStep::Numbered {
             self.ask_for_times(turn)?;
         }
         if self.step == SplitStep::Timed {
@@ -254,6 +271,7 @@ impl Splitting {
 
     /// The server in use computes what the router cannot read.
     fn read_keys(&mut self, turn: &mut Turn<'_>) -> Sent {
+        ids::go_where_sequences_are(turn, &self.verdict)?;
         let given = values_of(turn.binding.relay, &self.arguments(&self.sql));
         let shards = match &self.split().source {
             RowSource::Values(rows) => given.shards_of_rows(self.route(), rows),
@@ -267,11 +285,61 @@ impl Splitting {
             let Some(rows) = self.split().rows(&self.sql) else {
                 return turn.binding.refuse_statement(cannot_divide());
             };
-            keys::compute(turn, &self.verdict, &rows, &missing, self.arguments(&self.sql))?;
+            keys::compute(turn, &self.verdict, &rows, &missing, &self.arguments(&self.sql))?;
         }
         self.keys = shards.into_iter().map(|shard| (shard, None)).collect();
         (self.computing, self.step) = (missing.into(), SplitStep::Computed);
         turn.binding.drain()
+    }
+
+    /// One server draws the ids, if the cells would each draw their own.
+    fn draw_ids(&mut self, turn: &mut Turn<'_>) -> Sent {
+        let (cells, in_main) = (by_cells(turn, self.shards()), ids::are_in_main_only(turn, self.route()));
+        let is_drawn = cells.len() > 1 || in_main || self.drawing.is_some();
+        let (ids, drawn): (Vec<_>, Vec<_>) = match is_drawn && !keys::reads_and_draws(&self.verdict) {
+            true => self.split().ids(&self.sql, self.keys.len()).into_iter().unzip(),
+            false => Default::default(),
+        };
+        if !ids.is_empty() {
+            if self.drawing.is_none() {
+                // A statement about the last row is to find its id in `currval`.
+                let last = self.keys.last().and_then(|(shard, _)| *shard);
+                let last = last.filter(|_| matches!(self.last_draw, LastDraw::Row) && !in_main);
+                let of_last = last.and_then(|last| cell_of(turn, ShardSet::from_iter([last])));
+                let cell = of_last.unwrap_or(turn.cell());
+                let borrows = |shards: &ShardSet| cell_of(turn, *shards).is_none_or(|it| it != cell && !it.is_main());
+                self.drawing = Some((cell, cells.into_iter().rev().filter(borrows).collect()));
+            }
+            self.go_to_drawing_cell(turn)?;
+            let of_table = (self.split().table.as_str(), drawn);
+            ids::draw(turn, &self.verdict, of_table, &self.arguments(&self.sql))?;
+            self.ids = ids;
+            if matches!(self.last_draw, LastDraw::Row) {
+                self.last_draw = LastDraw::Key;
+            }
+        }
+        self.step = SplitStep::Numbered;
+        turn.binding.drain()
+    }
+
+    /// It visits the cells that borrow before.
+    fn go_to_drawing_cell(&mut self, turn: &mut Turn<'_>) -> Sent {
+        while let Some((cell, others)) = &self.drawing {
+            let Some(shards) = others.last() else {
+                let own = (self.shards().iter()).filter(|it| cell_of(turn, ShardSet::from_iter([*it])) == Some(*cell));
+                let own = ShardSet::from_iter(own);
+                return match own == ShardSet::EMPTY {
+                    true => ids::go_where_sequences_are(turn, &self.verdict),
+                    false => self.go_to(turn, own),
+                };
+            };
+            self.go_to(turn, *shards)?;
+            ids::expect(turn, &self.split().table);
+            if let Some((_, others)) = &mut self.drawing {
+                others.pop();
+            }
+        }
+        Ok(())
     }
 
     /// The server in use gives its times, if the cells would each put in their own.
@@ -298,20 +366,22 @@ impl Splitting {
             let sql = match (&split.source, at) {
                 (RowSource::Values(_), _) => {
                     let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
-                    rows.as_ref()?.only(&keyed)
+                    rows.as_ref()?.only(&keyed, &self.ids)
                 }
-                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, 0) => {
-                    split.filtered(&self.sql, &(all - shards).bits(), true)?
-                }
+                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, 0) => split.with_ids(
+                    split.filtered(&self.sql, &(all - shards).bits(), true)?,
+                    &numbers,
+                    &self.ids,
+                )?,
                 (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, _) => {
-                    split.filtered(&self.sql, &shards.bits(), false)?
+                    split.with_ids(split.filtered(&self.sql, &shards.bits(), false)?, &numbers, &self.ids)?
                 }
             };
             Some(Fragment {
                 rows: numbers,
                 returned: Vec::new(),
                 shards,
-                sql: with_one_clock(&sql),
+                sql: self.route().redirects.apply(&sql).sql,
             })
         };
         cells.into_iter().enumerate().map(fragment).collect()
@@ -319,21 +389,28 @@ impl Splitting {
 
     /// Lets a fragment go on only in its cell, which checks the route.
     fn enter(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
-        if shards != ShardSet::EMPTY {
-            let target = cell_of(turn, shards).map_or(Target::Unknown, Target::Cell);
-            match one_cell::place(turn, target, Needs { main: false, shards }, Some(&self.verdict)) {
-                Ok(()) => {}
-                Err(Held::Stalled(Stalled)) => return Err(Stalled),
-                Err(Held::Refused(problem)) => return turn.binding.refuse_statement(problem),
-            }
-        }
+        self.go_to(turn, shards)?;
         checks::send(turn, &Check::of(Arc::clone(self.route()), shards));
         Ok(())
     }
 
+    fn go_to(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
+        if shards == ShardSet::EMPTY {
+            return Ok(());
+        }
+        let target = cell_of(turn, shards).map_or(Target::Unknown, Target::Cell);
+        match one_cell::place(turn, target, Needs { main: false, shards }, Some(&self.verdict)) {
+            Ok(()) => Ok(()),
+            Err(Held::Stalled(Stalled)) => Err(Stalled),
+            Err(Held::Refused(problem)) => turn.binding.refuse_statement(problem),
+        }
+    }
+
     fn begin_fragment(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
-        self.enter(turn, shards)?;
+        self.go_to(turn, shards)?;
+        // It may wait for all answers and begin again, so the check is sent after it.
         effects::provide_for(&mut turn.binding, &self.verdict)?;
+        self.enter(turn, shards)?;
         synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
         distributed::note_statement(turn, &self.verdict);
         let (binding, is_draw) = (&mut turn.binding, |effect: &SessionEffect| {
@@ -371,9 +448,12 @@ pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64
     let sent = match splitting.step {
         _ if is_copy => copy::step(turn, &splitting),
         SplitStep::Answered => Ok(()),
-        SplitStep::Bound | SplitStep::Described | SplitStep::Computed | SplitStep::Timed | SplitStep::Divided => {
-            splitting.insert(turn)
-        }
+        SplitStep::Bound
+        | SplitStep::Described
+        | SplitStep::Computed
+        | SplitStep::Numbered
+        | SplitStep::Timed
+        | SplitStep::Divided => splitting.insert(turn),
     };
     // After a start over there is no exchange.
     if sent.is_err() && turn.exchange().phase != Phase::None {

@@ -17,6 +17,7 @@
 //! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
 //! [`Mover::recover`] alone ends or undoes a move. **Prepared branches come first**: a writer begins no move before it
 //! has ended the branches of transactions that it has inherited. **Ids never meet**: see [`IdWatch`].
+//! **No number is lent twice**, and **a tenant's ids ascend**: see [`Borrower`].
 //! `engine/sim/src/cells` shows that each promise of [`Host`] is needed.
 //!
 //! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.
@@ -28,6 +29,7 @@ mod error;
 mod hash;
 mod host;
 mod ids;
+mod loans;
 mod map;
 mod mover;
 mod order;
@@ -41,6 +43,10 @@ pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};
 pub use ids::{IdWatch, Sequences, Written};
+pub use loans::borrower::{Borrower, Borrowing, Loan, Need, Reached};
+pub use loans::lender::{Lending, Settled, make_room};
+pub use loans::pace::Pace;
+pub use loans::{Block, Recall, Recalls, Returned, Set, Spare, SpareId, Stock, Want};
 pub use map::{Found, Map, Needs};
 pub use mover::Mover;
 pub use order::must_be_current;

@@ -53,6 +53,7 @@ impl<'h, H: Host> Mover<'h, H> {
             if host.drain(now.version, shards).await? {
                 host.extend(&mut stream).await?;
                 self.forward(&shard_move, &mut stream).await?;
+                host.report_ids().await?;
                 step(host, &now, Some(Stage::Given)).await?;
                 return host.ask(target, Request::Take(id)).await.map(drop);
             }

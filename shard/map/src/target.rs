@@ -44,5 +44,6 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
 /// prepared branch here.
 pub(crate) async fn take<H: Host>(host: &H, now: &Placement) -> Result<(), H::Error> {
     host.await_open_branches().await?;
+    host.renew_ids().await?;
     step(host, now, None).await.map(drop)
 }

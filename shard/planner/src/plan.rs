@@ -167,6 +167,8 @@ pub struct Plan {
     pub rules: Vec<&'static str>,
     /// The statement's own query. The server has to describe it like the query within the final one.
     pub query: String,
+    /// The table, as SQL, for whose rows a fragment draws ids.
+    pub numbers: Option<String>,
     pub(crate) final_query: Sql,
     pub(crate) inner_final_query: Sql,
     /// The final query of a write that is unproven, if its text has a place for the call that notes its snapshot.

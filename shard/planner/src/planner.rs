@@ -36,6 +36,8 @@ pub(crate) struct Planner<'m, 'a> {
     pub(crate) reasons: Vec<String>,
     /// Whether each cell picks its own of the rows that a write gets. Then all have to run it.
     pub(crate) divides_rows: bool,
+    /// [`Plan::numbers`](crate::Plan::numbers).
+    pub(crate) numbers: Option<String>,
     /// The write with a call that notes its snapshot, if it needs one.
     pub(crate) noting_final_query: Option<Sql>,
 }
@@ -75,6 +77,7 @@ impl<'m, 'a> Planner<'m, 'a> {
             ending: None,
             reasons: Vec::new(),
             divides_rows: false,
+            numbers: None,
             noting_final_query: None,
         }
     }

@@ -86,6 +86,7 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
         rules: names.filter(|name| planner.done.rules.contains(name)).collect(),
         noting_final_query: planner.noting_final_query,
         divides_rows: planner.divides_rows,
+        numbers: planner.numbers,
         fragments: planner.fragments,
         reasons: planner.reasons,
         route: Arc::default(),

@@ -12,6 +12,7 @@ mod note_snapshot;
 mod one_cell_write;
 mod one_clock;
 mod partial_aggregates;
+mod shared_sequences;
 mod spread_read;
 pub(crate) mod stable_functions;
 mod update_delete;
@@ -23,9 +24,10 @@ use crate::planner::Planner;
 use crate::refusal::{Refusal, Result};
 
 /// The name of each rule, and what it does.
-pub(crate) const RULES: [(&str, Rule); 14] = [
+pub(crate) const RULES: [(&str, Rule); 15] = [
     // Before any piece is taken from the text.
     ("one_clock", Rule::Rewrite(one_clock::apply)),
+    ("shared_sequences", Rule::Rewrite(shared_sequences::apply)),
     // Reads, from the cheapest plan to the most general one.
     ("spread_read", Rule::Statement(spread_read::apply)),
     ("locking_read", Rule::Statement(locking_read::apply)),

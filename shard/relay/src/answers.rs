@@ -5,6 +5,8 @@ use crate::commit::Commit;
 use crate::loss::{REPEATS_MAX, rolled_back};
 use crate::output::HELD_BYTES_MAX;
 use crate::sequences::NO_CLIENT;
+use crate::spliced::with_position;
+use crate::state::Exchange;
 use crate::state::{Flow, Phase, QuorumWait, Status};
 use crate::wire::{Field, FromClient, FromServer, HEADER, Request, Response, USER_TYPE, header, numbers, text};
 use crate::{Binding, Driver, Pooling, Problem, Step, begin, effects, settle, types};
@@ -106,13 +108,18 @@ impl Binding<'_> {
     }
 
     fn answer(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
-        let Some(spliced) = &mut self.relay.exchange.spliced else {
-            return self.dispatch(message, driver);
-        };
+        let Exchange {
+            spliced, redirected, ..
+        } = &mut self.relay.exchange;
         match message.tag {
-            _ if spliced.hides(message) => {}
-            tag @ (FromServer::Error | FromServer::Notice) => {
-                let body = &spliced.for_client(message);
+            _ if spliced.as_mut().is_some_and(|spliced| spliced.hides(message)) => {}
+            tag @ (FromServer::Error | FromServer::Notice) if spliced.is_some() || redirected.is_some() => {
+                let body = &with_position(message, |position| {
+                    let position = spliced.as_ref().map_or(position, |it| it.position_for_client(position));
+                    redirected
+                        .as_ref()
+                        .map_or(position, |it| it.position_for_client(position))
+                });
                 self.dispatch(Response { tag, body }, driver);
             }
             _ => self.dispatch(message, driver),

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use synapse_shard_buffers::remove;
+use synapse_shard_sql::Redirects;
 
 use crate::inspect::Inspection;
 use crate::kept::Kept;
@@ -49,6 +50,8 @@ pub struct Backend {
     pub(crate) uses: u64,
     /// Whether the unnamed statement is that of the present client.
     pub(crate) has_unnamed: bool,
+    /// Its calls that go to the schema `synapse`.
+    pub(crate) unnamed_redirects: Redirects,
     pub(crate) expected: VecDeque<Expected>,
     /// Whether the server has been told to send all that it owes.
     pub(crate) flushed: bool,

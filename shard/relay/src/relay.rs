@@ -2,6 +2,7 @@
 
 use synapse_shard_buffers::{Share, append, remove};
 use synapse_shard_classify::{Cache, Lexing, LongText};
+use synapse_shard_sql::Redirects;
 
 use crate::backend::Taint;
 use crate::defaults::Defaults;
@@ -82,6 +83,8 @@ pub struct Relay {
     pub changes_servers: bool,
     /// Further calls for the query that precedes each commit, each with a comma before it.
     pub with_commit: &'static str,
+    /// The calls of the client's next statement that go to the schema `synapse`.
+    pub redirects: Redirects,
     pub(crate) ended: Ended,
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
+use synapse_shard_sql::Redirects;
 
 use crate::backend::{Answer, Pin};
 use crate::output::RECORD_BYTES_MAX;
@@ -262,6 +263,10 @@ impl Binding<'_> {
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.drop_unnamed();
         self.backend.has_unnamed = false;
+        let redirects = statements::redirects_of(self, verdict);
+        let redirected = (redirects != Redirects::NONE).then(|| Arc::new(redirects.apply(sql)));
+        let sql = redirected.as_ref().map_or(sql, |redirected| &redirected.sql);
+        self.relay.exchange.redirected.clone_from(&redirected);
         match (guard(self), converts) {
             (None, true) => {}
             (Some(guard), true) | (Some(guard @ Guard::Prepared { .. }), false) => self.run_guard(&guard),
@@ -270,7 +275,8 @@ impl Binding<'_> {
                 return Ok(());
             }
             (Some(Guard::Text { sql: guard, places }), false) => {
-                let (spliced, sql) = Spliced::new(sql, guard, places, is_first);
+                let moved = |at: &usize| redirected.as_ref().map_or(*at, |redirected| redirected.offset(*at));
+                let (spliced, sql) = Spliced::new(sql, guard, &Vec::from_iter(places.iter().map(moved)), is_first);
                 self.relay.exchange.spliced = Some(Box::new(spliced));
                 self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
                 return Ok(());

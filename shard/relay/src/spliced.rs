@@ -76,23 +76,24 @@ impl Spliced {
         self.is_answering
     }
 
-    /// The body of an error or a notice, with its position in the client's own text.
-    pub(crate) fn for_client(&self, message: Response<'_>) -> Vec<u8> {
-        let field = |field: &[u8]| match field.strip_prefix(&[Field::Position.into()]) {
-            Some(digits) => {
-                let position: usize = String::from_utf8_lossy(digits).parse().unwrap_or_default();
-                let back = |position: usize, place: &usize| match position > *place {
-                    true => position.saturating_sub(self.length).max(place + 1),
-                    false => position,
-                };
-                [
-                    &field[..1],
-                    self.places.iter().fold(position, back).to_string().as_bytes(),
-                ]
-                .concat()
-            }
-            None => field.to_vec(),
+    /// The position in the text without its guards.
+    pub(crate) fn position_for_client(&self, position: usize) -> usize {
+        let back = |position: usize, place: &usize| match position > *place {
+            true => position.saturating_sub(self.length).max(place + 1),
+            false => position,
         };
-        Vec::from_iter(message.body.split(|byte| *byte == 0).map(field)).join(&0)
+        self.places.iter().fold(position, back)
     }
+}
+
+/// The body of an error or a notice, with another position.
+pub(crate) fn with_position(message: Response<'_>, moved: impl Fn(usize) -> usize) -> Vec<u8> {
+    let field = |field: &[u8]| match field.strip_prefix(&[Field::Position.into()]) {
+        Some(digits) => {
+            let position = moved(String::from_utf8_lossy(digits).parse().unwrap_or_default());
+            [&field[..1], position.to_string().as_bytes()].concat()
+        }
+        None => field.to_vec(),
+    };
+    Vec::from_iter(message.body.split(|byte| *byte == 0).map(field)).join(&0)
 }

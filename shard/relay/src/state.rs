@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
+use synapse_shard_sql::Redirected;
 
 use crate::Problem;
 use crate::begin::Deferred;
@@ -122,6 +123,8 @@ pub struct Exchange {
     /// What the rows of its `Query` are.
     pub(crate) rows: Rows,
     pub(crate) spliced: Option<Box<Spliced>>,
+    /// The text of its `Query`, if that has other calls than the client has sent.
+    pub(crate) redirected: Option<Arc<Redirected>>,
     /// When the client gets its answers.
     pub flow: Flow,
     pub(crate) outcome: Outcome,

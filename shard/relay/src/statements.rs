@@ -1,13 +1,15 @@
 //! Prepared statements: the client's names on one side, ours on the other.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use synapse_shard_classify::{Cache, Statement, Verdict};
+use synapse_shard_classify::{Cache, Verdict};
+use synapse_shard_sql::Redirects;
 
 use crate::backend::{Answer, Prepared};
 use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape, changed_type};
-use crate::wire::FromClient;
+use crate::wire::{FromClient, text};
 use crate::{Backend, Binding, Pooling, Problem, Sent, Stalled};
 
 /// A shared server connection keeps about this many statements. Each takes tens of kilobytes there.
@@ -38,11 +40,25 @@ impl ServerName<'_> {
 }
 
 /// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared.
-fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], statement: &Statement, own: u128) -> ServerName<'a> {
-    if name.is_empty() || binding.relay.pooling == Pooling::Session {
+fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], id: u128, redirects: Redirects) -> ServerName<'a> {
+    if name.is_empty() || binding.relay.pooling == Pooling::Session && redirects == Redirects::NONE {
         return ServerName::Clients(name);
     }
-    ServerName::Shared(shared_name(binding, statement.id ^ own))
+    ServerName::Shared(shared_name(binding, id ^ u128::from(redirects.number())))
+}
+
+/// The calls of a statement that go to the schema `synapse` on this connection.
+pub(crate) fn redirects_of(binding: &Binding<'_>, verdict: &Verdict) -> Redirects {
+    let calls = verdict.route.as_ref().map(|route| route.redirects);
+    binding.relay.redirects.among(calls.unwrap_or_default())
+}
+
+fn redirected(definition: &[u8], redirects: Redirects) -> Cow<'_, [u8]> {
+    if redirects == Redirects::NONE {
+        return definition.into();
+    }
+    let (sql, types) = text(definition);
+    [&redirects.apply(sql).sql, &b"\0"[..], types].concat().into()
 }
 
 fn shared_name(binding: &Binding<'_>, id: u128) -> [u8; 32] {
@@ -102,7 +118,7 @@ pub(crate) fn parse(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], c
         u128::from(statement.reads_clock) * (u128::from(binding.relay.id) << 48 | binding.relay.names.mark() as u128);
     let shape = prepare(
         binding,
-        server_name(binding, name, &statement, own).bytes(),
+        server_name(binding, name, statement.id ^ own, Redirects::NONE).bytes(),
         definition,
         Answer::Passed,
     );
@@ -124,7 +140,7 @@ fn prepare(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], answer: An
     }
     let definition = &*binding.relay.for_node(definition);
     if name.is_empty() {
-        binding.backend.has_unnamed = true;
+        (binding.backend.has_unnamed, binding.backend.unnamed_redirects) = (true, Redirects::NONE);
         binding.send(FromClient::Parse, &[b"\0", definition], answer);
         return NO_SHAPE.with(Arc::clone);
     }
@@ -171,15 +187,18 @@ pub(crate) fn ensure<'a>(
         return Ok((ServerName::Clients(name), None));
     };
     cache.refresh(&mut named.statement, binding.relay.lexing);
-    if name.is_empty() && binding.backend.has_unnamed {
+    let calls = named.statement.verdict.route.as_ref().map(|route| route.redirects);
+    let redirects = binding.relay.redirects.among(calls.unwrap_or_default());
+    if name.is_empty() && binding.backend.has_unnamed && binding.backend.unnamed_redirects == redirects {
         return Ok((ServerName::Clients(name), Some(Arc::clone(&named.statement.verdict))));
     }
     let named = named.clone();
-    let on_server = server_name(binding, name, &named.statement, named.own);
+    let on_server = server_name(binding, name, named.statement.id ^ named.own, redirects);
     if name.is_empty() {
         let typed = named.typed();
         let definition = typed.as_deref().unwrap_or(&named.statement.definition);
-        prepare(binding, b"", definition, Answer::Hidden);
+        prepare(binding, b"", &redirected(definition, redirects), Answer::Hidden);
+        binding.backend.unnamed_redirects = redirects;
     } else if let Some(typed) = ensure_shape(binding, name, on_server.bytes(), &named, describes)? {
         let statement = cache.statement(&typed, binding.relay.lexing);
         binding.relay.names.set(name, Some(Named { statement, ..named }));
@@ -210,7 +229,11 @@ fn ensure_shape(
     // While the message has waited, the statement may have got another name or another connection.
     let asked = binding.relay.exchange.fresh.as_ref();
     if !shape.zip(asked).is_some_and(|(shape, asked)| Arc::ptr_eq(shape, asked)) {
-        binding.relay.exchange.fresh = Some(prepare(binding, on_server, &named.statement.definition, Answer::Hidden));
+        let definition = redirected(
+            &named.statement.definition,
+            redirects_of(binding, &named.statement.verdict),
+        );
+        binding.relay.exchange.fresh = Some(prepare(binding, on_server, &definition, Answer::Hidden));
     }
     binding.drain()?;
     let shape = binding.relay.exchange.fresh.take().unwrap_or_default();

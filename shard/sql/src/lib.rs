@@ -19,7 +19,6 @@
 )]
 
 mod broadcast;
-mod clock;
 mod colocation;
 mod inserted;
 mod keys;
@@ -27,6 +26,7 @@ mod lexer;
 mod names;
 mod obstacle;
 mod pieces;
+mod redirects;
 mod restrictions;
 mod route;
 mod scope;
@@ -38,16 +38,17 @@ pub mod tree;
 mod upsert;
 
 pub use broadcast::Broadcast;
-pub use clock::{Moments, with_one_clock};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use keys::{Key, Origin, Text, Value};
 pub use lexer::{Token, TokenKind, tokens};
 pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
+pub use redirects::{Moments, Redirected, Redirects};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
 pub use seed::{Seed, Seeds};
-pub use split::{InsertRows, RowSource, Split, names_last_value};
+pub use split::{Drawn, Ids, InsertRows, RowSource, Split, names_last_value};
 pub use tables::{
-    Argument, Distribution, Footprint, ForeignKey, KeyType, Relation, Sharded, Shards, Tables, UniqueKey,
+    Argument, Distribution, Footprint, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Shards, Tables,
+    UniqueKey,
 };

@@ -11,7 +11,7 @@ use crate::restrictions::KeyRestrictions;
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
-use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Seed, Shards, Value};
+use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, Seed, Shards, Value};
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -73,6 +73,7 @@ impl Router<'_> {
     }
 
     fn node(&mut self, node: Node<'_>) {
+        self.route.redirects = self.route.redirects.with(Redirects::of(node), true);
         match node {
             Node::InsertStmt(insert) => {
                 self.writes(insert.relation());

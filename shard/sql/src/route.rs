@@ -11,7 +11,7 @@ use crate::keys::Values;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
-use crate::{Broadcast, Key, Obstacle, Seed, Tables, Text, Value};
+use crate::{Broadcast, Key, Obstacle, Redirects, Seed, Tables, Text, Value};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -53,6 +53,8 @@ pub struct Route {
     pub locks_rows: bool,
     /// What the text and its code do with the seed of `random()`.
     pub seed: Seed,
+    /// The functions that the text calls, and that know only their own server.
+    pub redirects: Redirects,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -118,7 +120,7 @@ impl Route {
         let (unknown, literals_matter) = (Tables::default(), Cell::new(tree.len() > 1));
         let values = Values { text, literals_matter };
         let mut router = Router::new(tables.unwrap_or(&unknown), &values);
-        let mut is_checked = false;
+        let (mut is_checked, lends) = (false, router.tables.loans.is_some());
         for statement in tree {
             let keys = router.route.keys.len();
             let before = std::mem::take(&mut router.route.broadcast);
@@ -126,7 +128,7 @@ impl Route {
             let is_broadcast = router.route.broadcast > Broadcast::None;
             router.route.broadcast = router.route.broadcast.max(before);
             let has_tenant = std::mem::take(&mut router.has_tenant);
-            if std::mem::take(&mut router.sets_sequence) && !has_tenant {
+            if std::mem::take(&mut router.sets_sequence) && (!has_tenant || lends) {
                 router.needs_main("setval");
             }
             // An earlier statement may have changed the search path.
@@ -155,7 +157,13 @@ impl Route {
         }
         router.place_broadcast();
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
+        // A schema change would store the other calls.
+        let known = Redirects::CLOCK
+            .with(Redirects::DRAWS, lends)
+            .with(Redirects::SETS, lends);
+        let known = Redirects::NONE.with(known, router.route.broadcast < Broadcast::Block);
         Route {
+            redirects: router.route.redirects.among(known),
             split: only.and_then(|statement| router.split(statement)),
             crossing: only.and_then(Crossing::of),
             is_explain: matches!(only, Some(Node::ExplainStmt(_))),

@@ -1,25 +1,30 @@
 //! An `INSERT` or a `COPY` whose rows can lie in several cells. Each cell gets the client's own text, with its rows only.
 
 mod draws;
+mod ids;
 mod sources;
 
 use std::ops::Range;
 
 use crate::pieces::{Piece, pieces};
+use crate::split::ids::Column;
 use crate::{Key, KeyType, literal};
 
 pub use draws::names_last_value;
+pub use ids::{Drawn, Ids};
 
 /// A statement that only adds rows to one sharded table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
     /// The table, as SQL.
-    table: String,
+    pub table: String,
     /// The table's shard key, as SQL.
     key: String,
     key_type: KeyType,
     /// The place of the key among the columns that it names, or among all.
     position: Option<usize>,
+    /// The other columns that a sequence fills.
+    numbered: Vec<Column>,
     /// Whether the statement says `OVERRIDING SYSTEM VALUE`.
     overrides: bool,
     /// Where the statement's rows come from.
@@ -193,27 +198,41 @@ impl InsertRows<'_> {
         [select.as_bytes(), &keys[..], b"]) AS it"].concat()
     }
 
-    /// The statement with only these rows. Those that come with a key get it in place of what they had.
+    /// The statement with only these rows. Those that come with a key get it in place of what they had, and so it is with `ids`.
     #[must_use]
-    pub fn only(&self, rows: &[(usize, Option<&[u8]>)]) -> Vec<u8> {
+    pub fn only(&self, rows: &[(usize, Option<&[u8]>)], ids: &[Ids]) -> Vec<u8> {
         let (sql, split, is_default) = (self.sql, self.split, self.rows[0].is_empty());
-        let mut text = match (split.position, self.columns_end) {
-            (None, Some(end)) => [&sql[..end], b", ", split.key.as_bytes(), &sql[end..self.clause.start]].concat(),
-            _ => sql[..self.clause.start].to_vec(),
+        let columns = std::iter::once((&split.key, split.position)).chain(ids.iter().map(Ids::column));
+        let (mut added, mut places) = (Vec::new(), Vec::new());
+        for (name, position) in columns {
+            places.push(position.filter(|_| !is_default).unwrap_or_else(|| {
+                added.push(name.as_str());
+                self.rows[0].len() + added.len() - 1
+            }));
+        }
+        let mut text = match self.columns_end.filter(|_| !added.is_empty()) {
+            Some(end) => [
+                &sql[..end],
+                b", ",
+                added.join(", ").as_bytes(),
+                &sql[end..self.clause.start],
+            ]
+            .concat(),
+            None => sql[..self.clause.start].to_vec(),
         };
         if is_default {
-            text.extend(format!("({}) ", split.key).bytes());
+            text.extend(format!("({}) ", added.join(", ")).bytes());
         }
         let is_drawn = |(row, key): &(usize, Option<&[u8]>)| key.is_some() && self.written(*row).is_none();
-        if !split.overrides && rows.iter().any(is_drawn) {
+        if !split.overrides && (rows.iter().any(is_drawn) || !ids.is_empty()) {
             text.extend(b"OVERRIDING SYSTEM VALUE ");
         }
         let row = |(row, key): &(usize, Option<&[u8]>)| {
             let mut items = Vec::from_iter(self.rows[*row].iter().map(|item| &sql[item.clone()]));
-            if let Some(key) = key {
-                let at = split.position.filter(|_| !is_default).unwrap_or(items.len());
+            let values = std::iter::once(*key).chain(ids.iter().map(|ids| ids.of_row(*row)));
+            for (at, value) in places.iter().zip(values).filter_map(|(at, value)| Some((*at, value?))) {
                 items.resize(items.len().max(at + 1), b"DEFAULT");
-                items[at] = key;
+                items[at] = value;
             }
             [&b"("[..], &items.join(&b','), b")"].concat()
         };

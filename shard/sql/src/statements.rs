@@ -21,7 +21,7 @@ pub(crate) struct Router<'a> {
     pub(crate) has_names: bool,
     /// Whether the present statement names a table of a tenant.
     pub(crate) has_tenant: bool,
-    /// Whether the present statement calls `setval`. Only a tenant's sequences are used in one cell.
+    /// Whether the present statement calls `setval`. Without loans, a tenant's sequences are used in its cell.
     pub(crate) sets_sequence: bool,
     /// Code that the present statement runs, and that uses the rows of that statement's keys.
     pub(crate) needs_a_key: Option<String>,

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use pg_raw_parse::nodes::RangeVar;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Broadcast, Seeds};
 
@@ -59,6 +59,34 @@ pub struct Tables {
     /// The code that sets the seed of `random()`, or follows it.
     #[serde(deserialize_with = "Seeds::if_sent")]
     pub seeds: Seeds,
+    /// `None` unless `main` lends the numbers of sequences to the other cells.
+    #[serde(deserialize_with = "Loans::if_sent")]
+    pub loans: Option<Loans>,
+}
+
+/// What a route needs to know of the sequences that cells share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loans {
+    /// For each bare name of sharded tables: their schemas, and the columns besides the shard key that a sequence fills.
+    pub numbered: HashMap<String, Vec<(String, Vec<Numbered>)>>,
+}
+
+/// A column that a sequence fills.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Numbered {
+    /// The column's name.
+    pub name: String,
+    /// Its place in an `INSERT` that names no columns, from 0.
+    pub position: usize,
+    /// Its type without a length, as SQL.
+    pub of_type: String,
+}
+
+impl Loans {
+    /// The message of a node of version 0.2.0 ends before these.
+    fn if_sent<'de, D: Deserializer<'de>>(rest: D) -> Result<Option<Self>, D::Error> {
+        Ok(Option::deserialize(rest).unwrap_or_default())
+    }
 }
 
 /// One meaning of a name.
@@ -243,6 +271,20 @@ pub(crate) enum Resolved<'a> {
 }
 
 impl Tables {
+    /// The columns that a sequence fills in each table which this name can mean.
+    #[must_use]
+    pub fn numbered(&self, schema: Option<&str>, name: &str) -> Vec<&Numbered> {
+        let known = self.loans.iter().filter_map(|loans| loans.numbered.get(name)).flatten();
+        let all = Vec::from_iter(known.filter(|(of, _)| schema.is_none_or(|schema| schema == of)));
+        let is_in_all = |column: &&Numbered| all.iter().all(|(_, columns)| columns.contains(column));
+        let first = all.first().filter(|_| all.len() == self.named(schema, name).len());
+        first
+            .into_iter()
+            .flat_map(|(_, columns)| columns)
+            .filter(is_in_all)
+            .collect()
+    }
+
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {
         let all = self.relations.get(name).into_iter().flatten();
         all.filter(|relation| schema.is_none_or(|schema| schema == relation.schema))

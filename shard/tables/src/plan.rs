@@ -12,6 +12,9 @@ use crate::{Kind, Sizes, TableKind, sizes};
 
 const TRIGGERS: &str = "SELECT DISTINCT format('%I of %s', conname, root) FROM synapse.unpaired \
     JOIN synapse.all_kinds USING (relation) WHERE is_child AND roots && $1::text[]::regclass[]::oid[] ORDER BY 1";
+/// True for those that `main` can lend. The schema of version 0.2.0 has this view too.
+const SEQUENCES: &str = "SELECT DISTINCT sequence::regclass::text, seqincrement > 0 AND seqcache = 1 AND NOT seqcycle \
+    FROM synapse.numbered JOIN pg_sequence ON seqrelid = sequence WHERE relation = ANY ($1::text[]::regclass[]) ORDER BY 1";
 const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.
@@ -23,6 +26,12 @@ pub struct Plan {
     pub obstacles: Vec<Obstacle>,
     /// Their foreign keys that do not pair the shard keys of their tables. A trigger checks each of their rows.
     pub checked_foreign_keys: Vec<String>,
+    /// Their sequences whose numbers cells share. Those of two cells follow time only within a second.
+    #[serde(default)]
+    pub shared_sequences: Vec<String>,
+    /// Their sequences of which each cell gets a range, because they have a cache, cycle or descend.
+    #[serde(default)]
+    pub ranged_sequences: Vec<String>,
     /// The shards of all sharded tables afterwards.
     pub sizes: Sizes,
     /// Whether all nodes have the new kinds now.
@@ -46,14 +55,15 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
         client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
         let write = "SELECT synapse.write_kinds($1::text::jsonb)";
         client.execute(write, &[&json(&tables)]).await?;
-        let triggers = client
-            .query(
-                TRIGGERS,
-                &[&Vec::from_iter(
-                    tables.iter().filter(|it| !it.by_schema).map(|it| &it.table),
-                )],
-            )
-            .await?;
+        let names = Vec::from_iter(tables.iter().filter(|it| !it.by_schema).map(|it| &it.table));
+        let triggers = client.query(TRIGGERS, &[&names]).await?;
+        let (mut shared_sequences, mut ranged_sequences) = (Vec::new(), Vec::new());
+        for row in client.query(SEQUENCES, &[&names]).await? {
+            match row.try_get(1)? {
+                true => shared_sequences.push(row.try_get(0)?),
+                false => ranged_sequences.push(row.try_get(0)?),
+            }
+        }
         let mut obstacles = obstacles(client).await?;
         if client.query_opt(HAS_CELLS, &[]).await?.is_some() {
             obstacles.extend(needs_endpoint(&tables));
@@ -62,6 +72,8 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
             tables,
             obstacles,
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
+            shared_sequences,
+            ranged_sequences,
             sizes: sizes(client).await?,
             done: false,
         };

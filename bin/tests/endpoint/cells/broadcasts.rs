@@ -39,7 +39,10 @@ async fn open(cluster: &Cluster, others: &[(&str, u32)]) {
         has(&cluster.ctl(node, &["cell", "add", cell]).await, "public.log has rows");
         client.value("DELETE FROM log").await;
         cluster.add_cell(node).await;
-        assert_eq!(client.value("SELECT nextval('cities_id_seq') > 2000000000").await, "t");
+        assert_eq!(
+            client.value("SELECT synapse.nextval('cities_id_seq') < 10000").await,
+            "t"
+        );
         let shard = cluster.value("n1", &format!("SELECT synapse.shard_of({key})")).await;
         has(&cluster.shard_move("n1", &shard.unwrap(), cell).await, "exit 0");
     }

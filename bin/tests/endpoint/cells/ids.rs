@@ -1,12 +1,152 @@
-//! The law **ids never meet**, and what finds a key that an application has given twice.
+//! Ids are small, ascend and never meet, and a transaction has one clock. `cell verify` finds a key that was given twice.
 
-use super::start_cells;
-use crate::cluster::Server;
+use futures_util::future::join_all;
+use synapse_wal_testing::cases;
+
+use super::routes::transcript;
+use super::{B, MAIN, start_cells, without};
+use crate::cluster::{Cluster, Server, What};
 use crate::has;
+use crate::raw::Raw;
 
 const SCHEMA: &str = "CREATE TABLE orders (id serial PRIMARY KEY, k int NOT NULL, code uuid UNIQUE);
     SELECT synapse.shard_table('orders', 'k')";
 const POSITION: &str = "SELECT last_value FROM orders_id_seq";
+const TABLES: &str = include_str!("ids.sql");
+const SHARD: &str =
+    "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen}'::regclass[]) AS it";
+
+async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
+    let shard = cluster.value("b1", &format!("SELECT synapse.shard_of({org})")).await;
+    has(&cluster.shard_move("b1", &shard.unwrap(), cell).await, "exit 0");
+}
+
+async fn insert(client: &mut Raw, org: u32) -> u64 {
+    let sql = format!("INSERT INTO task (org) VALUES ({org}) RETURNING id");
+    client.value(&sql).await.parse().unwrap()
+}
+
+#[tokio::test]
+async fn three_cells_give_the_ids_and_the_time_of_one_server() {
+    let mut cluster = start_cells(&[Server::Own], &[Server::Eighteen], "failover-after = '1m'").await;
+    cluster.add_to("c", "c1", Server::Own).await;
+    cluster.until_mode("replicate").await;
+    cluster.sql_all("CREATE ROLE clerk; GRANT clerk TO app").await;
+    cluster.add_cell("b1").await;
+    cluster.add_cell("c1").await;
+    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
+    let tables = format!("{TABLES}; GRANT SELECT, INSERT ON note TO clerk");
+    twin.direct.value(&tables).await;
+    twin.pooled.value(&format!("{tables}; {SHARD}")).await;
+    move_org(&cluster, 1, "b").await;
+    move_org(&cluster, 3, "c").await;
+
+    let mut wrong = transcript(&cluster, include_str!("ids.txt")).await;
+    wrong.extend(transcript(&cluster, include_str!("clock.txt")).await);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    cases!(
+        many_clients_and_long_statements_get_no_id_twice(&cluster),
+        a_sequence_can_ask_for_exact_order(&cluster),
+        a_call_of_nextval_that_is_not_routed_is_refused(&cluster)
+    );
+}
+
+/// They pass the spare numbers of both cells many times.
+async fn many_clients_and_long_statements_get_no_id_twice(cluster: &Cluster) {
+    let client = async |number: u32| {
+        let (mut client, org, mut last) = (cluster.client("n1").await, 1 + number % 3, 0);
+        for round in 0..150 {
+            let id = insert(&mut client, org).await;
+            assert!(std::mem::replace(&mut last, id) < id);
+            if round % 50 == number {
+                let many = format!("INSERT INTO task (org) SELECT {org} FROM generate_series(1, 3000)");
+                client.value(&many).await;
+            }
+        }
+    };
+    cluster.client("n1").await.value("DELETE FROM task").await;
+    join_all((0..6).map(client)).await;
+    let all = "SELECT concat_ws(' ', count(*), count(DISTINCT id), max(id) < 500000) FROM task";
+    assert_eq!(cluster.client("n1").await.value(all).await, "54900 54900 t");
+}
+
+async fn a_sequence_can_ask_for_exact_order(cluster: &Cluster) {
+    let (mut client, mut last) = (cluster.client("n1").await, 0);
+    client
+        .value("COMMENT ON SEQUENCE note_id_seq IS 'synapse: exact order'")
+        .await;
+    // Each statement leaves numbers of its block.
+    for org in [1, 2, 1, 3, 1, 3, 2, 3] {
+        let sql = format!(
+            "WITH new AS (INSERT INTO note (org) VALUES ({org}), ({org}), ({org}) RETURNING id) SELECT min(id) FROM new"
+        );
+        let id: u64 = client.value(&sql).await.parse().unwrap();
+        assert!(std::mem::replace(&mut last, id + 2) < id, "{org}: {id}");
+    }
+}
+
+async fn a_call_of_nextval_that_is_not_routed_is_refused(cluster: &Cluster) {
+    let mut client = cluster.cell_client("b1").await;
+    has(&client.query("SELECT nextval('pooled')").await, "E0A000");
+    assert_eq!(client.value("SELECT synapse.nextval('pooled')").await, "201");
+}
+
+#[tokio::test]
+async fn a_tenants_ids_ascend_through_moves_and_failovers_and_while_main_is_down() {
+    let keys = "wait-timeout = '3m', failover-after = '3s'";
+    let mut cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], keys).await;
+    cluster.add_cell("b1").await;
+    cluster.client("b1").await.value(&format!("{TABLES}; {SHARD}")).await;
+    move_org(&cluster, 1, "b").await;
+    let mut ids = Vec::new();
+    let mut client = cluster.client("b1").await;
+    // The block of `b` has numbers left, and they are below the id of the tenant that comes.
+    client.value("INSERT INTO task (org) VALUES (1), (1), (1)").await;
+    ids.push(insert(&mut client, 2).await);
+    move_org(&cluster, 2, "b").await;
+    ids.push(insert(&mut client, 2).await);
+
+    // Another cell is the seventh voter, so `b` can change its writer while all of `main` is down.
+    cluster.add_to("a", "a1", Server::Own).await;
+    let has_seven_voters = async || {
+        let log = cluster.get("b1", "/v1/raft").await.ok()?.json();
+        (log["voters"].as_array()?.len() == 7).then_some(())
+    };
+    cluster.until("all nodes vote", has_seven_voters).await;
+    for node in MAIN {
+        cluster.kill(node, What::Engine).await;
+    }
+    cluster.until_status("b1", "warnings", "cell b takes its logins").await;
+    let (writer, _) = cluster.writer_of(&B).await;
+    let other = without(&B, &writer)[0];
+    ids.push(insert(&mut cluster.client(other).await, 2).await);
+    cluster.until_status(&writer, "warnings", "spare ids").await;
+    has(&cluster.ctl(other, &["writer", "move", "--to", other]).await, "exit 0");
+    let mut client = cluster.client(other).await;
+    ids.push(insert(&mut client, 2).await);
+
+    for node in MAIN {
+        cluster.start_again(node, What::Engine).await;
+    }
+    cluster.writer_of(&MAIN).await;
+    ids.push(insert(&mut client, 2).await);
+    move_org(&cluster, 2, "main").await;
+    ids.push(insert(&mut client, 2).await);
+    ids.push(insert(&mut client, 1).await);
+    assert!(ids.is_sorted_by(|id, next| id < next && *next < 20_000), "{ids:?}");
+
+    // `main` cannot know what a cell that is down has done with its spare numbers.
+    for node in B {
+        cluster.kill(node, What::Engine).await;
+    }
+    let many = "INSERT INTO task (org) SELECT 2 FROM generate_series(1, 5000)";
+    has(&cluster.client("n1").await.query(many).await, "E57P01");
+    let mut client = cluster.client("n1").await;
+    client.value(many).await;
+    let count = "SELECT count(*) FROM task WHERE org = 2";
+    assert_eq!(client.value(count).await, "5006");
+}
 
 #[tokio::test]
 async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_key_in_two() {
@@ -33,14 +173,6 @@ async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_k
         "40001"
     );
 
-    // A dump of another cluster has ids of the windows of all cells.
-    let of_b = client.value("INSERT INTO orders (k) VALUES (1) RETURNING id").await;
-    let import = format!("INSERT INTO orders SELECT {of_b} + n, 2 FROM generate_series(1, 5000) AS n");
-    cluster.cell_client("n1").await.value(&import).await;
-    let has_passed = format!("SELECT ({POSITION}) - {of_b}");
-    cluster.until_value("b1", &has_passed, "5000").await;
-    let next = format!("INSERT INTO orders (k) VALUES (1) RETURNING id - {of_b}");
-    assert_eq!(client.value(&next).await, "5001");
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
 
     let code = "00000000-0000-0000-0000-000000000007";

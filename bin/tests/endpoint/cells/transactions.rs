@@ -106,6 +106,8 @@ async fn copies(twin: &mut Twin) -> Vec<String> {
                     .error
                     .split('\0')
                     .find(|it| it.starts_with("WCOPY"))
+                    // A server adds the line's text if the table has a row trigger, as it has for borrowed ids.
+                    .and_then(|context| context.split(':').next())
                     .map(String::from),
             ));
         }

@@ -11,6 +11,7 @@ pub(crate) mod points;
 pub(crate) mod receipts;
 pub(crate) mod stairs;
 pub(crate) mod sums;
+pub(crate) mod tickets;
 
 use std::time::Duration;
 
@@ -64,6 +65,8 @@ pub(crate) enum Kind {
     WrongAnswer,
     /// Two clients were given the same name, job or id, or two cells the same shard.
     TwoOwners,
+    /// An id is huge, or below an earlier one of its tenant or of its statement.
+    WrongId,
     /// The balances of one read do not add up.
     WrongTotal,
     /// A balance does not follow from the ledger.

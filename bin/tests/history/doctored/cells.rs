@@ -3,8 +3,8 @@ use crate::checks::Kind;
 use crate::checks::Outcome::{Committed, Failed, Unknown};
 use crate::checks::payments::{self, ACCOUNTS, Books, Entry, History};
 use crate::checks::points::{self, Restored};
-use crate::checks::stairs;
 use crate::checks::sums::{self, Answer, Way};
+use crate::checks::{stairs, tickets};
 
 /// The payment 1 has taken 5 from the account 0 to the account 1.
 fn books() -> Books {
@@ -113,4 +113,22 @@ fn a_read_that_has_a_later_commit_without_an_earlier_one_is_found() {
     let honest = || vec![(call(1, Committed), vec![8, 9, 2, 3, 4, 5, 6, 7])];
     let lacks_earlier: fn(&mut Vec<(_, Vec<i64>)>) = |reads| reads[0].1[0] = 0;
     assert_finds(honest, |it| stairs::check(it), &[(&[Kind::OutOfOrder], lacks_earlier)]);
+}
+
+#[test]
+fn ids_are_small_and_ascend_for_each_tenant_and_statement() {
+    let honest = || {
+        let rows = [vec![[1, 5]], vec![[2, 3]], vec![[1, 6], [2, 7]]];
+        Vec::from_iter((1..).map(|token| call(token, Committed)).zip(rows))
+    };
+    assert_finds(
+        honest,
+        |calls| tickets::check(calls),
+        &[
+            (&[Kind::WrongId], |calls| calls[2].1[0][1] = 4),
+            (&[Kind::WrongId], |calls| calls[2].1.reverse()),
+            (&[Kind::WrongId], |calls| calls[2].1[1][1] = 1_740_000_001),
+            (&[Kind::TwoOwners], |calls| calls[1].1[0][1] = 5),
+        ],
+    );
 }

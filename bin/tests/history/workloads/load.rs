@@ -26,6 +26,8 @@ pub(crate) struct Load {
     pub(crate) workloads: Vec<(Box<dyn Workload>, SharedTally)>,
     has_cells: bool,
     is_over: Cell<bool>,
+    /// The workload of each client that has not ended.
+    running: RefCell<Vec<&'static str>>,
 }
 
 impl Load {
@@ -37,6 +39,7 @@ impl Load {
                 .collect(),
             has_cells,
             is_over: Cell::new(false),
+            running: RefCell::default(),
         }
     }
 
@@ -80,7 +83,13 @@ impl Load {
         self.is_over.set(true);
     }
 
+    /// The workloads whose clients still wait for an answer after [`Load::stop`].
+    pub(crate) fn waiting(&self) -> String {
+        self.running.borrow().join(", ")
+    }
+
     async fn drive(&self, workload: &dyn Workload, mut client: Client, endpoints: &[Endpoint], pace: Duration) {
+        self.running.borrow_mut().push(workload.name());
         while !self.is_over.get() {
             let next = Instant::now() + pace.mul_f64(client.random.random_range(0.0..2.0));
             if client.session.is_none() || client.random.random_ratio(1, CALLS_PER_SESSION) {
@@ -93,5 +102,8 @@ impl Load {
             }
             tokio::time::sleep_until(next.into()).await;
         }
+        let mut running = self.running.borrow_mut();
+        let own = running.iter().position(|name| *name == workload.name());
+        running.swap_remove(own.unwrap());
     }
 }

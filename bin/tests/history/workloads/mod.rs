@@ -16,6 +16,7 @@ pub(crate) mod schema;
 pub(crate) mod session;
 mod stairs;
 mod sums;
+mod tickets;
 
 use futures_util::future::LocalBoxFuture;
 
@@ -64,6 +65,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         all.push(Box::new(counters::Counters::default()));
         all.push(Box::new(sums::Sums::default()));
         all.push(Box::new(stairs::Stairs::default()));
+        all.push(Box::new(tickets::Counter::default()));
     }
     all
 }

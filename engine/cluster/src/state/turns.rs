@@ -89,6 +89,19 @@ impl State {
         let (name, value) = State::carrier_setting(member);
         self.setting(&name) == Some(&value)
     }
+
+    /// The same for loans of the numbers of sequences.
+    #[must_use]
+    pub fn loan_setting(member: Origin) -> (String, String) {
+        (format!("lends/{}", member.node), member.to_string())
+    }
+
+    /// Whether this member knows loans.
+    #[must_use]
+    pub fn knows_loans(&self, member: Origin) -> bool {
+        let (name, value) = State::loan_setting(member);
+        self.setting(&name) == Some(&value)
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::Origin;
 use synapse_engine_join::copy::WORKERS;
-use synapse_engine_setup::{Column, DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA};
+use synapse_engine_setup::{Column, DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA, SPARES};
 use synapse_engine_statements::{CopySource, DisplacedTable, SynchronousCommit};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
@@ -202,7 +202,8 @@ pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
         // Until the members are agreed, a node of version 0.1.0 may join. It has no table of migrations.
         let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
         // Nor has it the tables that are empty without a second cell.
-        let unused = OF_CELLS.contains(&table.name.as_str()) && !daemon.moves.has_cells();
+        let unused = OF_CELLS.contains(&table.name.as_str()) && !daemon.moves.has_cells()
+            || table.name == SPARES && !daemon.writer.loans.are_made();
         table.schema == SCHEMA && (unknown || unused || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
     let tables = directory.catalog.tables.iter().filter(|table| !of_others(table));

@@ -38,6 +38,7 @@ DECLARE
 BEGIN
     IF synapse.is_captured(tg_tag, 0) AND synapse.ddl_way() = 'replicate' THEN
         GET DIAGNOSTICS v_context = PG_CONTEXT;
+        PERFORM synapse.borrow_for_rewrite(pg_event_trigger_table_rewrite_oid()) WHERE v_reason & 2 = 2;
         PERFORM synapse.refuse_invalid(ARRAY(
                     SELECT indexrelid FROM pg_index WHERE indrelid = pg_event_trigger_table_rewrite_oid()));
         IF v_reason & 1 = 1 AND v_was = 'u'

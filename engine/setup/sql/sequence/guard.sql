@@ -29,14 +29,15 @@ BEGIN
     v_found := ARRAY(
         SELECT seqrelid
           FROM synapse.reserved r JOIN pg_sequence ON seqrelid = r.sequence LEFT JOIN synapse.spans p USING (sequence)
-         WHERE CASE WHEN counts = 'cluster' THEN (pg_sequence_last_value(seqrelid) BETWEEN p.low AND p.high) IS NOT TRUE
-                                                 AND pg_sequence_last_value(seqrelid) IS NOT NULL END);
+         WHERE CASE WHEN counts = 'cluster' AND state <> 'borrowed'
+                    THEN (pg_sequence_last_value(seqrelid) BETWEEN p.low AND p.high) IS NOT TRUE
+                         AND pg_sequence_last_value(seqrelid) IS NOT NULL END);
     RAISE SQLSTATE 'SY000';
 EXCEPTION
     WHEN SQLSTATE 'SY000' THEN RETURN v_found;
     WHEN lock_not_available THEN
-        RETURN ARRAY(
-            SELECT seqrelid FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence WHERE counts = 'cluster');
+        RETURN ARRAY(SELECT seqrelid FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence
+                      WHERE counts = 'cluster' AND state <> 'borrowed');
 END $$;
 
 -- Sequence 0 stands for any: the table has a key that its defaults do not fill, and the client may have called
@@ -46,6 +47,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF EXISTS (SELECT FROM synapse.reserved WHERE counts = 'cluster') AND synapse.drawn_by_session(0) IS NOT NULL THEN
+        PERFORM synapse.require_kept(NULL);
         PERFORM synapse.await_reserved(s, synapse.drawn_by_session(s)) FROM unnest(synapse.unreserved()) AS s;
     END IF;
 END $$;
@@ -58,7 +60,8 @@ DECLARE
     v_noted    record;
     v_at       bigint;
 BEGIN
-    SELECT counts, bounds INTO v_noted FROM synapse.reserved WHERE sequence = v_sequence;
+    SELECT counts, bounds, state, upto AS lent INTO v_noted
+      FROM synapse.reserved LEFT JOIN synapse.loans USING (sequence) WHERE sequence = v_sequence;
     -- The first test finds a sequence that was dropped.
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
         RETURN NULL;
@@ -69,8 +72,14 @@ BEGIN
         RETURN NULL;
     ELSIF v_noted.counts = 'node' THEN
         PERFORM synapse.refuse_own_window(v_sequence);
+    ELSIF v_noted.state = 'borrowed' THEN
+        PERFORM synapse.look_at_loan(v_sequence);
+        RETURN NULL;
     END IF;
     v_at := coalesce(pg_sequence_last_value(v_sequence), (synapse.position_of(v_sequence)).at);
+    IF v_at < v_noted.lent AND v_noted.counts = 'cluster' THEN
+        PERFORM synapse.await_reserved(v_sequence, v_at);
+    END IF;
     IF NOT v_at::numeric <@ v_noted.bounds AND synapse.is_node() THEN
         PERFORM synapse.place_sequence(v_sequence, false);
     END IF;
@@ -84,9 +93,15 @@ DECLARE
     v_sequence oid := tg_argv[0];
     v_at       bigint := CASE WHEN pg_table_is_visible(v_sequence) IS NOT NULL
                               THEN pg_sequence_last_value(v_sequence) END;
+    v_loan     bigint[] := synapse.loan_note(v_sequence);
 BEGIN
     IF v_sequence = 0 THEN
         PERFORM synapse.await_any_reserved();
+        RETURN NULL;
+    ELSIF v_loan IS NOT NULL AND v_loan[1] IS DISTINCT FROM 9223372036854775807 THEN
+        IF v_loan[6] IS NOT NULL OR (v_at <= v_loan[1]) IS NOT TRUE THEN
+            PERFORM synapse.end_draws(v_sequence, v_loan);
+        END IF;
         RETURN NULL;
     END IF;
     PERFORM FROM synapse.spans WHERE sequence = v_sequence AND v_at BETWEEN low AND high;
@@ -154,13 +169,13 @@ AS $$
 DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
-                            synapse.refuse_unseen}';
+                            synapse.refuse_unseen, synapse.number_again, synapse.refuse_unchecked}';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
         UPDATE pg_trigger
            SET tgisinternal = true,
-               tgenabled = CASE WHEN tgfoid = 'synapse.refuse_unseen'::regproc THEN 'R'
+               tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R'
                                 WHEN tgfoid = ANY (v_guards) THEN 'O'
                                 ELSE tgenabled END
          WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])

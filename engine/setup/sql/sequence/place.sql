@@ -131,6 +131,12 @@ BEGIN
           AND EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') THEN
         RETURN NULL;
     END IF;
+    IF v_of.writes AND synapse.begin_borrowing(v_of) THEN
+        RETURN NULL;
+    ELSIF v_of.writes AND synapse.is_borrowed(p_sequence) THEN
+        PERFORM synapse.take_sequence(v_of, false);
+        RETURN 'disjoint';
+    END IF;
     FOR v_round IN 1..2 LOOP
         SELECT * INTO v_noted FROM synapse.reserved WHERE sequence = p_sequence;
         EXECUTE format('SELECT last_value, is_called FROM %s', p_sequence::regclass) INTO v_last, v_called;

@@ -103,10 +103,16 @@ DECLARE
     v_upto  numeric;
     s       pg_sequence;
 BEGIN
+    IF synapse.is_behind_loans(p_sequence, p_at) AND synapse.is_writer() THEN
+        -- The session may have drawn this number before others were lent.
+        PERFORM synapse.ask_to_reserve(p_sequence, NULL)
+          WHERE synapse.is_behind_loans(p_sequence, (synapse.position_of(p_sequence)).at);
+    END IF;
     IF p_at IS NULL OR p_at::numeric <@ v_span
        OR EXISTS (SELECT FROM synapse.spans WHERE sequence = p_sequence AND p_at BETWEEN low AND high) THEN
         RETURN;
-    ELSIF NOT EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster')
+    ELSIF NOT EXISTS (SELECT FROM synapse.reserved
+                       WHERE sequence = p_sequence AND counts = 'cluster' AND state <> 'borrowed')
           OR NOT synapse.is_node() THEN
         PERFORM synapse.refuse_own_window(p_sequence);
         RETURN;
@@ -144,7 +150,7 @@ BEGIN
        FROM synapse.altered a
        JOIN synapse.reserved r ON r.sequence = a.sequence
        JOIN pg_sequence ON seqrelid = a.sequence
-      WHERE pid = pg_backend_pid() AND counts = 'cluster'
+      WHERE pid = pg_backend_pid() AND counts = 'cluster' AND state <> 'borrowed'
         AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence)
      HAVING count(*) > 0;
 END $$;
@@ -171,8 +177,9 @@ AS $$
 BEGIN
     IF p_all THEN
         PERFORM synapse.await_reserved(sequence, (synapse.peek_at(sequence)).at)
-           FROM synapse.reserved WHERE counts = 'cluster';
+           FROM synapse.reserved WHERE counts = 'cluster' AND state <> 'borrowed';
     ELSE
+        PERFORM synapse.require_kept(NULL);
         PERFORM synapse.await_reserved(seqrelid,
                                        coalesce(pg_sequence_last_value(seqrelid), (synapse.position_of(seqrelid)).at))
            FROM pg_sequence
@@ -235,7 +242,7 @@ BEGIN
                FROM synapse.reserved r
                JOIN pg_sequence s ON seqrelid = r.sequence
                LEFT JOIN synapse.spans p ON p.sequence = r.sequence
-              WHERE counts = 'cluster' AND (p_all OR seqrelid = ANY (v_asked))
+              WHERE counts = 'cluster' AND state <> 'borrowed' AND (p_all OR seqrelid = ANY (v_asked))
     LOOP
         v_now := synapse.peek_at(q.seqrelid);
         CONTINUE WHEN v_now.at IS NULL
@@ -280,6 +287,7 @@ CREATE OR REPLACE FUNCTION synapse.confirm_reservation(p_ticket bigint) RETURNS 
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     UPDATE synapse.spans SET (low, high, wanted) = (wanted[1], wanted[2], NULL) WHERE wanted IS NOT NULL;
+    UPDATE synapse.lent_spares SET state = 'lent' WHERE state = 'placed';
     SELECT setval('synapse.ids_answered', p_ticket)
      WHERE pg_sequence_last_value('synapse.ids_asked') > coalesce(pg_sequence_last_value('synapse.ids_answered'), 0);
 $$;
@@ -294,6 +302,9 @@ AS $$
     SELECT pg_advisory_lock({lock writer}), set_config('synapse.writing', 'on', false);
     UPDATE synapse.node SET writer_place = p_place;
     DELETE FROM synapse.spans WHERE NOT EXISTS (SELECT FROM pg_sequence WHERE seqrelid = sequence);
+    DELETE FROM synapse.loans WHERE NOT EXISTS (SELECT FROM pg_sequence WHERE seqrelid = sequence);
+    DELETE FROM synapse.lent_spares WHERE NOT EXISTS (SELECT FROM pg_sequence WHERE seqrelid = sequence);
+    DELETE FROM synapse.borrowed;
 $$;
 
 -- Has a sequence go on where the writers have stopped. p_scan: a node that has left may have drawn more than is known.
@@ -310,6 +321,12 @@ DECLARE
     v_last  numeric;
     v_next  numeric;
 BEGIN
+    IF synapse.begin_borrowing(p_of) THEN
+        RETURN;
+    END IF;
+    -- Other cells may use the spare numbers of an earlier term, and nobody recalls these.
+    WITH gone AS (DELETE FROM synapse.lent_spares WHERE sequence = p_of.sequence RETURNING upto)
+    SELECT greatest(v_known, max(upto)) INTO v_known FROM gone;
     v_as.writes := true;
     v_as.ordinal := (SELECT writer_place FROM synapse.node);
     v_as.writers_end := synapse.writers_end(p_of.start, p_of.step, p_of.fit, p_of.high, p_of.nodes);
@@ -342,6 +359,11 @@ BEGIN
     PERFORM synapse.note_position(
                 v_as, NULL, v_next - p_of.step,
                 CASE WHEN (synapse.own_window(v_as, v_next)).low IS NULL THEN 'exhausted' ELSE 'own' END, NULL);
+    DELETE FROM synapse.loans WHERE sequence = p_of.sequence;
+    IF p_of.in_main AND synapse.is_shared_by_cells(p_of.sequence) THEN
+        INSERT INTO synapse.loans
+        SELECT p_of.sequence, v_next - p_of.step WHERE synapse.numbers_shards(p_of.sequence, NULL);
+    END IF;
 END $$;
 
 -- Takes the next 250 sequences after p_after, and returns the last. Unless p_all, only those that count for this node.
@@ -371,11 +393,13 @@ EXCEPTION WHEN lock_not_available THEN
     RAISE;
 END $$;
 
--- How far the writers (place -1) and the nodes have drawn, as far as this node knows.
+-- How far the writers (place -1) and the nodes have drawn, as far as this node knows. Spare numbers count.
 CREATE OR REPLACE FUNCTION synapse.known_drawn() RETURNS TABLE (name text, place integer, upto bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT sequence::text, place, upto FROM synapse.drawn JOIN pg_sequence ON seqrelid = sequence
+    SELECT sequence::text, place,
+           greatest(upto, (SELECT max(s.upto) FROM synapse.lent_spares s WHERE s.sequence = d.sequence AND place = -1))
+      FROM synapse.drawn d JOIN pg_sequence ON seqrelid = sequence
 $$;
 
 -- How far this node may have drawn in its own windows.

@@ -156,6 +156,7 @@ BEGIN
     PERFORM synapse.fit_sequences(p_body -> 'sequences');
     PERFORM synapse.run_as((p_body ->> 'role')::name,
                            p_body -> 'settings' || '{"synapse.ddl": "cell"}', p_body ->> 'text');
+    PERFORM synapse.require_kept(NULL);
     PERFORM synapse.refuse_ddl('its result in another cell differs from that in main: ' || m,
                                'Compare the cells with synapsectl schema diff.', '55000')
        FROM synapse.mismatches(p_body -> 'print') AS m;
@@ -193,6 +194,8 @@ BEGIN
           WHERE (relation, kind) = ((p_body ->> 'table')::regclass, 'sharded');
         -- The statement has named all that refers to it.
         EXECUTE format('TRUNCATE ONLY %s CASCADE', (p_body ->> 'table')::regclass);
+    WHEN 'restart' THEN
+        PERFORM synapse.restart_borrowed((p_body #>> '{}')::regclass);
     WHEN 'roles' THEN
         v_before := synapse.roles_now();
         PERFORM synapse.refuse_ddl('another cell cannot change the ' || why,

@@ -16,3 +16,6 @@ GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served,
     synapse.misses_commit, synapse.is_own_xid, synapse.spell_locks, synapse.take_locks, synapse.note_snapshot,
     synapse.noted_snapshot, synapse.check_snapshot, synapse.own_cell, synapse.lock_row, synapse.committing,
     synapse.look TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, synapse.before_draws,
+    synapse.keeps_draw, synapse.draw_again, synapse.spell_default, synapse.next_values, synapse.next_identities,
+    synapse.announce_setval, synapse.order_draws TO PUBLIC;

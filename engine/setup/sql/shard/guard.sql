@@ -75,6 +75,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
                             WHERE attrelid = relation AND attnum = ANY (columns)) END,
            name, ''
       FROM synapse.unpaired
+    UNION ALL
+    TABLE synapse.draw_triggers
 $view$); END $$;
 
 -- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
@@ -95,7 +97,7 @@ BEGIN
        FROM synapse.unpaired u
       WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
-               FULL JOIN (SELECT * FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_') AND tgisinternal) g
+               FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^!?synapse_shard_' AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
               WHERE name IS NULL OR tgname IS NULL ORDER BY name IS NOT NULL, coalesce(relation, tgrelid)
     LOOP
@@ -105,11 +107,12 @@ BEGIN
         END IF;
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)',
                        t.name, t.moment, t.relation::regclass,
-                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen') THEN 'STATEMENT'
-                            ELSE 'ROW' END,
+                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen', 'refuse_unchecked')
+                            THEN 'STATEMENT' ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger
-           SET tgisinternal = true, tgenabled = CASE t.function WHEN 'refuse_unseen' THEN 'R' ELSE tgenabled END
+           SET tgisinternal = true,
+               tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R' ELSE tgenabled END
          WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
         DELETE FROM pg_depend
@@ -179,6 +182,9 @@ BEGIN
     IF pg_my_temp_schema() <> 0 THEN
         PERFORM synapse.refuse_hiding(), synapse.refuse_unseen_code();
     END IF;
+    PERFORM synapse.note_nameless_spares()
+      WHERE tg_tag ~ '^(DROP|ALTER) ' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
+        AND NOT synapse.is_main();
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
     IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'

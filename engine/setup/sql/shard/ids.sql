@@ -34,7 +34,7 @@ DECLARE
 BEGIN
     FOREACH v_name IN ARRAY p_names LOOP
         SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(v_name) AND NOT cycle;
-        CONTINUE WHEN NOT FOUND;
+        CONTINUE WHEN NOT FOUND OR synapse.is_borrowed(v_of.sequence);
         v_next := v_of.sign * (synapse.position_of(v_of.sequence)).at::numeric + v_of.step;
         v_window := synapse.own_window(v_of, v_next);
         CONTINUE WHEN (v_window.low <= v_next) IS NOT TRUE;
@@ -45,30 +45,59 @@ BEGIN
     RETURN v_all;
 END $$;
 
+-- The last id of the run that a sequence would meet in this cell from p_next on. A lone id far ahead belongs to no run.
+CREATE OR REPLACE FUNCTION synapse.end_of_run(p_of synapse.counting, p_next numeric, p_ahead numeric, p_high numeric)
+RETURNS numeric
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_taken numeric;
+    v_last  numeric;
+BEGIN
+    WHILE p_next <= p_high LOOP
+        v_taken := synapse.taken(p_of, p_next, least(p_next + p_ahead, p_high), false);
+        EXIT WHEN v_taken IS NULL;
+        v_last := v_taken;
+        p_next := v_taken + 1;
+        p_ahead := 2 * p_ahead;
+    END LOOP;
+    RETURN v_last;
+END $$;
+
+-- The same from where an ascending sequence stands.
+CREATE OR REPLACE FUNCTION synapse.run_ahead(p_of synapse.counting) RETURNS bigint
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN synapse.end_of_run(p_of, (synapse.position_of(p_of.sequence)).at::numeric + 1,
+                              2 * synapse.stretch(p_of, p_of.writers_end - p_of.low + 1), p_of.high);
+END $$;
+
+-- Whether a row with this id must not get another with the same.
+CREATE OR REPLACE FUNCTION synapse.must_pass(p_of synapse.counting, p_number numeric) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM synapse.numbered
+                    WHERE sequence = p_of.sequence AND indexed AND NOT partition
+                      AND NOT (p_of.writes AND synapse.may_repeat(sequence, relation, name, p_of.sign * p_number)));
+END $$;
+
 -- In another cell: the last id of the run that each of those sequences would meet here.
--- A lone id far ahead belongs to no run.
 CREATE OR REPLACE FUNCTION synapse.ids_met(p_ahead jsonb) RETURNS TABLE (name text, number text)
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
 AS $$
 DECLARE
-    v_of    synapse.counting;
-    v_taken numeric;
-    r       record;
+    v_of synapse.counting;
+    r    record;
 BEGIN
     FOR r IN SELECT * FROM jsonb_to_recordset(p_ahead) AS it (name text, next numeric, ahead numeric, high numeric) LOOP
         SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(r.name);
         CONTINUE WHEN NOT FOUND;
         v_of.writes := false;
         name := r.name;
-        number := NULL;
-        WHILE r.next <= r.high LOOP
-            v_taken := synapse.taken(v_of, r.next, least(r.next + r.ahead, r.high), false);
-            EXIT WHEN v_taken IS NULL;
-            number := v_taken;
-            r.next := v_taken + 1;
-            r.ahead := 2 * r.ahead;
-        END LOOP;
+        number := synapse.end_of_run(v_of, r.next, r.ahead, r.high);
         CONTINUE WHEN number IS NULL;
         RETURN NEXT;
     END LOOP;
@@ -83,10 +112,8 @@ DECLARE
     v_of synapse.counting;
     v_at numeric;
 BEGIN
-    SELECT * INTO v_of FROM synapse.counting c WHERE sequence = to_regclass(p_name) AND EXISTS (
-        SELECT FROM synapse.numbered n WHERE n.sequence = c.sequence AND indexed AND NOT partition
-           AND NOT (c.writes AND synapse.may_repeat(c.sequence, relation, name, c.sign * p_number)));
-    FOR v_round IN 1 .. 2 * FOUND::integer LOOP
+    SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(p_name);
+    FOR v_round IN 1 .. 2 * (FOUND AND synapse.must_pass(v_of, p_number))::integer LOOP
         v_at := v_of.sign * (synapse.position_of(v_of.sequence)).at::numeric;
         IF v_at >= p_number OR (synapse.own_window(v_of, v_at + v_of.step)).high < p_number THEN
             RETURN;

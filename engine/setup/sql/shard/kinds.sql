@@ -59,13 +59,15 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.table_kinds', $view$
 $view$); END $$;
 
 -- All that was declared. Each element has a `kind`, and either a `schema`, or a `table` with the other columns
--- of table_kinds.
+-- of table_kinds. One more says that main `lends` the numbers of sequences.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.declared', $view$
     SELECT coalesce(pg_catalog.jsonb_agg(it), '[]') AS kinds
       FROM (SELECT pg_catalog.to_jsonb(k) FROM synapse.table_kinds k WHERE tenant IS NULL
             UNION ALL
             SELECT pg_catalog.jsonb_build_object('schema', name, 'kind', 'sharded')
-              FROM synapse.tenants) AS declared (it)
+              FROM synapse.tenants
+            UNION ALL
+            SELECT '{"lends": true}' FROM synapse.node WHERE lends) AS declared (it)
 $view$); END $$;
 
 -- The tables that such elements concern, without partitions.
@@ -83,6 +85,10 @@ AS $$
 DECLARE
     t record;
 BEGIN
+    UPDATE synapse.node SET lends = true WHERE NOT lends AND p_tables @> '[{"lends": true}]';
+    IF FOUND THEN
+        PERFORM synapse.begin_borrowing(c) FROM synapse.counting c WHERE writes;
+    END IF;
     PERFORM synapse.write_tenant(schema, kind)
        FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text)
       WHERE schema IS NOT NULL;
@@ -140,6 +146,7 @@ AS $$
 BEGIN
     DELETE FROM synapse.kinds;
     DELETE FROM synapse.tenants;
+    UPDATE synapse.node SET lends = false WHERE lends AND NOT p_tables @> '[{"lends": true}]';
     PERFORM synapse.set_kinds(p_tables), setval('synapse.drained', 0), setval('synapse.awaited', 0);
 END $$;
 
@@ -243,13 +250,8 @@ DECLARE
     v_key pg_catalog.text;
 BEGIN
     EXECUTE (SELECT pg_catalog.format('SELECT (%s)::pg_catalog.text',
-                                      coalesce(pg_catalog.pg_get_expr(adbin, adrelid),
-                                               pg_catalog.pg_get_expr(typdefaultbin, 0), 'synapse.next_identity($1)'))
-               FROM synapse.key_of(p_table) AS k (attrelid, attnum)
-               NATURAL JOIN pg_catalog.pg_attribute
-               JOIN pg_catalog.pg_type t ON t.oid OPERATOR(pg_catalog.=) atttypid
-               LEFT JOIN pg_catalog.pg_attrdef
-                 ON adrelid OPERATOR(pg_catalog.=) attrelid AND adnum OPERATOR(pg_catalog.=) attnum)
+                                      coalesce(synapse.spell_default(attrelid, attname), 'synapse.next_identity($1)'))
+               FROM synapse.key_of(p_table) AS k (attrelid, attnum) NATURAL JOIN pg_catalog.pg_attribute)
        INTO v_key USING p_table;
     RETURN v_key;
 END $$;
@@ -332,15 +334,11 @@ BEGIN
     RETURN coalesce(v_modifier - 4, 2147483647);
 END $$;
 
--- An INSERT needs no right to the sequence of an identity column, so this needs none either. Null for another column.
+-- The next number of a shard key that is an identity column. Null for another key.
 CREATE OR REPLACE FUNCTION synapse.next_identity(p_table regclass) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF NOT has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user),
-                                    p_table, 'INSERT') THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', p_table);
-    END IF;
-    RETURN (SELECT nextval(pg_get_serial_sequence(root::text, shard_key)) FROM synapse.all_kinds k
-              JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE relation = p_table AND attidentity <> '');
+    RETURN (SELECT synapse.next_identities(p_table, attname, 1)
+              FROM synapse.kinds JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE relation = p_table);
 END $$;

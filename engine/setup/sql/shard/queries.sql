@@ -320,7 +320,8 @@ BEGIN
                    FROM pg_proc p
                   WHERE proname = ANY (p_functions)
                     AND (pronamespace <> 'synapse'::regnamespace
-                         OR proname NOT IN ('now', 'transaction_timestamp', 'any_value', 'first_value'))
+                         OR proname NOT IN ('now', 'transaction_timestamp', 'any_value', 'first_value',
+                                            'nextval', 'setval'))
                   GROUP BY proname) AS named (proname, it)));
 END $$;
 

@@ -85,6 +85,13 @@ BEGIN
     IF tg_when = 'AFTER' THEN
         -- It has built the indexes again.
         PERFORM synapse.excuse_scans();
+        -- RESTART IDENTITY ends the blocks of the other cells.
+        PERFORM synapse.keep('restart', to_jsonb(sequence::regclass))
+           FROM (SELECT DISTINCT sequence FROM synapse.numbered
+                  WHERE relation = coalesce(pg_partition_root(tg_relid), tg_relid)::oid) AS its
+          WHERE CASE WHEN synapse.concerns_cells() AND synapse.is_shared_by_cells(sequence)
+                          AND synapse.has_altered(sequence)
+                     THEN pg_sequence_last_value(sequence) IS NULL END;
         RETURN NULL;
     END IF;
     PERFORM synapse.require_owner_for_one_cell(tg_relid), synapse.refuse_scans();

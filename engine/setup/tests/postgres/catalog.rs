@@ -68,6 +68,7 @@ async fn every_table_is_replicated_or_says_why_not() {
                 "policies",
                 "rivals",
                 "schema_versions",
+                "spares",
                 "Täble"
             ]
         );

@@ -8,6 +8,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_twophase::Id;
 
 use super::database::{Commit, Database, Ddl, Writes};
+use super::loans::Sequence;
 use super::server::{Health, Mode, Node, Object, Session};
 use crate::tasks::Waiting;
 
@@ -43,6 +44,7 @@ pub(super) struct Term {
     pub(super) urgent: Shared<Option<Id>>,
     /// The attempt at a restore point for which it was held last, and the hold while that lasts.
     pub(super) held: RefCell<(usize, Option<Session>)>,
+    pub(super) sequence: Sequence,
 }
 
 /// A commit that cannot become void: a final one, or one on a server's own port. It is lost only with its node.
@@ -88,6 +90,7 @@ impl Term {
             lasting: RefCell::default(),
             urgent: Shared::new(None),
             held: RefCell::default(),
+            sequence: Sequence::default(),
         })
     }
 

@@ -39,6 +39,18 @@ pub enum Event {
     /// A move had to wait for a prepared branch.
     #[error("moves that met an open part")]
     MoveMetPart,
+    /// A cell has drawn a number that `main` has lent.
+    #[error("borrowed ids")]
+    Borrowed,
+    /// A cell has taken a block from its spare numbers.
+    #[error("blocks of spare ids")]
+    SpareUsed,
+    /// One cell has drawn the id of another cell's row.
+    #[error("ids drawn for another cell")]
+    DrawnForOther,
+    /// `main` has gone on through spare numbers.
+    #[error("returned spare ids")]
+    SpareReturned,
     /// A term has ended.
     #[error("failovers")]
     Failover,

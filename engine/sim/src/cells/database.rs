@@ -1,6 +1,6 @@
 //! What a cell replicates. A row is the set of the transactions that have written it, so a lost update shows as a missing bit.
 
-use synapse_shard_map::{Placement, Shard, ShardSet};
+use synapse_shard_map::{Placement, Shard, ShardSet, Spare};
 use synapse_shard_twophase::Id;
 
 pub(super) const CELLS_MAX: usize = 3;
@@ -110,6 +110,10 @@ pub(super) struct Database {
     pub(super) decisions: [Set; CELLS_MAX],
     /// `synapse.digests`. They are sums, so that a mutant can count.
     pub(super) digests: [i64; CELLS_MAX],
+    /// `synapse.spares`.
+    pub(super) spare: Option<Spare>,
+    /// In `main`: how far the sequence is reserved, with all spare numbers.
+    pub(super) reserved: i64,
 }
 
 impl Database {
@@ -127,6 +131,8 @@ impl Database {
             committed: 0,
             decisions: [0; CELLS_MAX],
             digests: [0; CELLS_MAX],
+            spare: None,
+            reserved: 0,
         }
     }
 

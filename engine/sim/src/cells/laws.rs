@@ -48,6 +48,12 @@ pub enum Law {
     /// Each write stands for the import of an id.
     #[error("a sequence has passed the ids of all cells")]
     IdsNeverMeet,
+    /// Checked by each draw. A former writer may draw too.
+    #[error("no number of a sequence is given twice")]
+    NoIdTwice,
+    /// Checked by each draw of the writer that serves the row.
+    #[error("the ids of a shard ascend")]
+    IdsAscend,
     /// Checked while a node of each cell stays away.
     #[error("a majority of each cell ends all parts, and writes all shards")]
     MajorityGoesOn,

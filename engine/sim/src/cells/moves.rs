@@ -12,7 +12,7 @@ use super::faults::Step;
 use super::server::{Mode, Node, Object};
 use super::world::World;
 use super::writer::Writer;
-use super::{Event, Mutant};
+use super::{Event, Mutant, loans};
 use crate::rng::Rng;
 
 type Rows = Vec<(usize, Option<Set>)>;
@@ -206,6 +206,14 @@ impl Host for Writer {
             }
         }
         Ok(self.await_late_commits().await.is_ok())
+    }
+
+    async fn report_ids(&self) -> Result<(), Failure> {
+        loans::before_giving(self).await
+    }
+
+    async fn renew_ids(&self) -> Result<(), Failure> {
+        loans::before_taking(self).await
     }
 
     async fn open(&self, shards: ShardSet) -> Result<Stream, Failure> {

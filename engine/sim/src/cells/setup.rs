@@ -116,6 +116,33 @@ pub enum Mutant {
     /// A sequence looks at the rows of its own cell only.
     OwnCellAsked,
 
+    /// `main` lends numbers before they are reserved.
+    LentUnreserved,
+    /// Its reservation leaves out the spare numbers.
+    SparesUnreserved,
+    /// It takes a cell that does not answer for one that has used no spare number.
+    SilenceIsUnused,
+    /// A statement commits although its number lies among spare ones that were not returned.
+    OverrunStands,
+    /// A cell gives spare numbers before a quorum knows that.
+    SpareUsedEarly,
+    /// A writer answers a recall without a quorum.
+    ReturnedWithoutQuorum,
+    /// A cell keeps spare numbers that lie below its block.
+    PassedSpareKept,
+    /// A source gives shards although `main` has not heard of its spare numbers.
+    SpareUnreported,
+    /// A target goes on in the block that it had before.
+    BlockOutlivesMove,
+    /// A row's id is drawn elsewhere although `main` has not heard of the spare numbers of its cell.
+    DrawnBeforeReport,
+    /// It is drawn from the block that the drawing cell has.
+    DrawnFromOldBlock,
+    /// It is a spare number of which `main` has not heard.
+    SpareGivenAway,
+    /// The row's cell goes on with the numbers that it had.
+    GivenIdUnpassed,
+
     /// A cell is marked although it lacks its branch of a decided commit.
     MarkedWithoutPart,
     /// A writer waits until as many prepared branches have ended, whichever these are.

@@ -44,6 +44,10 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Moved,
         Event::Undone,
         Event::MoveMetPart,
+        Event::Borrowed,
+        Event::SpareUsed,
+        Event::SpareReturned,
+        Event::DrawnForOther,
         Event::Failover,
         Event::Replaced,
         Event::Point,
@@ -162,5 +166,24 @@ fn each_promise_in_a_point_and_a_read_is_needed() {
         (Mutant::EmptyCellUnasked, Law::WholeOrNotAtAll),
         (Mutant::OrderUnproven, Law::InOrder),
         (Mutant::MarkedLate, Law::InOrder),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_loan_is_needed() {
+    find_each(&[
+        (Mutant::LentUnreserved, Law::NoIdTwice),
+        (Mutant::SparesUnreserved, Law::NoIdTwice),
+        (Mutant::SilenceIsUnused, Law::NoIdTwice),
+        (Mutant::OverrunStands, Law::NoIdTwice),
+        (Mutant::SpareUsedEarly, Law::NoIdTwice),
+        (Mutant::ReturnedWithoutQuorum, Law::NoIdTwice),
+        (Mutant::PassedSpareKept, Law::IdsAscend),
+        (Mutant::SpareUnreported, Law::IdsAscend),
+        (Mutant::BlockOutlivesMove, Law::IdsAscend),
+        (Mutant::DrawnBeforeReport, Law::IdsAscend),
+        (Mutant::DrawnFromOldBlock, Law::IdsAscend),
+        (Mutant::SpareGivenAway, Law::IdsAscend),
+        (Mutant::GivenIdUnpassed, Law::IdsAscend),
     ]);
 }

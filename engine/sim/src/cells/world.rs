@@ -12,6 +12,7 @@ use synapse_shard_twophase::{Id, Name, Outcome, PreparedBranch};
 use super::cell::Cell;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};
 use super::faults::Aim;
+use super::loans::Drawn;
 use super::server::{Mode, Node, Object, Session};
 use super::storm::Storm;
 use super::verdict::Seen;
@@ -33,6 +34,8 @@ pub(super) enum Workload {
     Reads,
     Points,
     OwnPorts,
+    /// Cells draw from one sequence, which `main` lends.
+    Loans,
 }
 
 /// A commit that an endpoint has begun. Its id is its place among them.
@@ -64,6 +67,7 @@ pub(super) struct World {
     /// Where the sequence of [`ids`](super::ids) stands, and how often its node has heard all cells.
     pub(super) sequence: Shared<u32>,
     pub(super) looks: Shared<usize>,
+    pub(super) drawn: RefCell<Drawn>,
     numbers: Shared<u32>,
     counts: RefCell<Counts>,
     broken: RefCell<BTreeSet<Law>>,
@@ -109,8 +113,9 @@ impl World {
             (Points, 60),
             (OwnPorts, 50),
         ];
+        let chosen = shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0);
         World {
-            workloads: shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0).collect(),
+            workloads: chosen.chain((seed % 4 == 2).then_some(Workload::Loans)).collect(),
             storm: Storm::new(rng),
             setup,
             cells,
@@ -123,6 +128,7 @@ impl World {
             reads: RefCell::default(),
             sequence: Shared::new(0),
             looks: Shared::new(0),
+            drawn: RefCell::default(),
             numbers: Shared::new(numbers.start),
             counts: RefCell::default(),
             broken: RefCell::default(),

@@ -6,10 +6,10 @@ use synapse_engine_identity::CellName;
 use synapse_shard_map::{Mover, ShardSet};
 use synapse_shard_twophase::{Settler, forget};
 
-use super::Mutant;
 use super::cell::{Cell, Gate, Term};
 use super::database::shards;
 use super::world::{Workload, World};
+use super::{Mutant, loans};
 use crate::tasks::Owner;
 
 #[derive(Clone)]
@@ -27,6 +27,9 @@ pub(super) fn begin(world: &Rc<World>, cell: usize) {
     let daemon = Owner::Daemon(writer.term.node.number as usize);
     if world.runs(Workload::Moves) {
         world.tasks.spawn(daemon, writer.clone().move_shards());
+    }
+    if world.runs(Workload::Loans) {
+        world.tasks.spawn(daemon, loans::keep(writer.clone()));
     }
     world.tasks.spawn(daemon, writer.clone().settle_parts());
     world.tasks.spawn(daemon, writer.forget_decisions());
@@ -60,7 +63,7 @@ impl Writer {
     }
 
     /// A former writer goes on for a while.
-    fn goes_on(&self) -> bool {
+    pub(super) fn goes_on(&self) -> bool {
         !self.term.is_shut() && (self.term.is_present() || self.world.choose(8) > 0)
     }
 

@@ -3,15 +3,19 @@
 use std::collections::HashMap;
 
 use synapse_shard_classify::{Sources, Use};
-use synapse_shard_sql::{Argument, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, UniqueKey};
+use synapse_shard_sql::{
+    Argument, Distribution, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Tables, UniqueKey,
+};
 use tokio_postgres::{Client, Row};
 
 use crate::catalog::reach;
 use crate::error::Error;
+use crate::sequences::lender::LENDS;
 
 /// Changes with the names of relations, and with sharded tables.
 pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
     SELECT concat(oid, relname, relnamespace::regnamespace) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't' \
+    UNION ALL SELECT to_jsonb(n) ->> 'lends' FROM synapse.node n \
     UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
     UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
@@ -35,6 +39,12 @@ const KEYS_OF_CELLS: &str = "SELECT indrelid, relname::text, array_agg(attname::
         SELECT FROM pg_constraint f JOIN synapse.kinds p ON (p.relation, p.kind) = (confrelid, 'sharded') \
          WHERE conrelid = indrelid AND conkey <@ (indkey[:indnkeyatts - 1])::int2[] \
            AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false') GROUP BY 1, 2";
+/// With its schema, a type means the same in all sessions.
+const NUMBERED: &str = "SELECT DISTINCT relname::text, nspname::text, attname::text, format('%s.%I', typnamespace::regnamespace, typname), \
+        (SELECT count(*) FROM pg_attribute b WHERE attrelid = relation AND b.attnum BETWEEN 1 AND s.attnum - 1 AND NOT attisdropped) \
+    FROM synapse.numbered_shards s JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
+    JOIN pg_type t ON t.oid = (SELECT atttypid FROM pg_attribute a WHERE (attrelid, a.attnum) = (relation, s.attnum)) \
+    WHERE NOT is_key ORDER BY 1, 2, 5";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
     WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";
@@ -62,6 +72,7 @@ const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg
 pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) -> Result<Tables, Error> {
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
+    tables.loans = loans(session).await?;
     for row in session.query(TRANSITIONS, &[]).await? {
         sources.transitions.push((row.try_get(0)?, row.try_get(1)?));
     }
@@ -101,6 +112,26 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
         Ok(tables)
     })
     .await?
+}
+
+async fn loans(session: &Client) -> Result<Option<Loans>, Error> {
+    if session.query_one(LENDS, &[]).await?.try_get::<_, Option<bool>>(0)? != Some(true) {
+        return Ok(None);
+    }
+    let mut loans = Loans::default();
+    for row in session.query(NUMBERED, &[]).await? {
+        let column = Numbered {
+            name: row.try_get(2)?,
+            of_type: row.try_get(3)?,
+            position: usize::try_from(row.try_get::<_, i64>(4)?).unwrap_or_default(),
+        };
+        let (tables, schema) = (loans.numbered.entry(row.try_get(0)?).or_default(), row.try_get(1)?);
+        match tables.last_mut().filter(|(last, _)| *last == schema) {
+            Some((_, columns)) => columns.push(column),
+            None => tables.push((schema, vec![column])),
+        }
+    }
+    Ok(Some(loans))
 }
 
 fn add(sources: &mut Sources, rows: &[Row]) -> Result<(), Error> {

@@ -63,7 +63,8 @@ impl Reserver {
         if looks_at_all {
             self.looked = (wal_end, began + (began.elapsed() * REST).min(2 * DISK_TIMEOUT));
         }
-        if planned.try_get(0)? || !is_told {
+        let has_placed = host.sequences.loans.make_room(&self.session).await?;
+        if planned.try_get(0)? || has_placed || !is_told {
             let ends = drawn::of_writers(&self.session)
                 .await?
                 .into_iter()

@@ -14,6 +14,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
+use crate::loans::borrower::CellBorrower;
 use crate::members::{Awaited, settle};
 use crate::messages::OfWriter;
 use crate::moves::stream::Stream;
@@ -67,6 +68,7 @@ impl StepError {
 pub(crate) struct Term {
     pub(super) node: Arc<Node>,
     pub(super) tenure: Tenure,
+    borrower: Arc<CellBorrower>,
     pub(super) progress: watch::Sender<Progress>,
     /// Since when shards of this cell take no writes.
     pub(super) closed: watch::Sender<Option<Instant>>,
@@ -75,10 +77,11 @@ pub(crate) struct Term {
 }
 
 impl Term {
-    pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure, borrower: Arc<CellBorrower>) -> Self {
         Term {
             node,
             tenure,
+            borrower,
             progress: watch::Sender::default(),
             closed: watch::Sender::default(),
             receiving: Mutex::default(),
@@ -299,6 +302,14 @@ impl Host for Term {
             tracing::info!("shards take writes again, because the move has to wait for {what}");
         }
         Ok(what.is_none())
+    }
+
+    async fn report_ids(&self) -> Result<(), StepError> {
+        self.here(self.borrower.before_giving().await)
+    }
+
+    async fn renew_ids(&self) -> Result<(), StepError> {
+        self.here(self.borrower.before_taking().await)
     }
 
     /// A schema change that has begun before the move is among the readers.

@@ -214,13 +214,13 @@ proptest! {
         let verdict = cache(Freshness::Current).verdict(sql.as_bytes(), Lexing::default());
         let split = verdict.route.as_ref().unwrap().split.as_ref().unwrap();
         for (at, (item, ..)) in rows.iter().enumerate() {
-            let only = split.rows(sql.as_bytes()).unwrap().only(&[(at, Some(b"7"))]);
+            let only = split.rows(sql.as_bytes()).unwrap().only(&[(at, Some(b"7"))], &[]);
             let wanted = format!("INSERT INTO a AS values_ (id, k) VALUES ({},7){end}", ITEMS[*item]);
             prop_assert_eq!(String::from_utf8(only).unwrap(), wanted);
         }
         // No other text makes it panic.
         for length in 0..sql.len() {
-            split.rows(&sql.as_bytes()[..length]).inspect(|rows| drop(rows.only(&[(0, None)])));
+            split.rows(&sql.as_bytes()[..length]).inspect(|rows| drop(rows.only(&[(0, None)], &[])));
         }
     }
 }

@@ -8,11 +8,12 @@ use synapse_shard_classify::Effect;
 use synapse_shard_planner::{FragmentColumn, Site, Strays};
 use synapse_shard_relay::wire::{FromServer, values};
 use synapse_shard_relay::{Bound, InternalExchange, Results, Room, internal};
+use synapse_shard_sql::Ids;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
 use crate::multi_cell::PLAN_FOR_ROWS;
-use crate::multi_cell::run::{Run, Touch, messages, note_piece};
+use crate::multi_cell::run::{Run, Touch, messages, note_piece, rows_of_each};
 use crate::multi_cell::snapshots::Assignment;
 use crate::port::{Cells, Host};
 
@@ -28,6 +29,14 @@ pub(super) async fn gather(
     assignment: &Assignment,
 ) -> Result<(), Failure> {
     let plan = Arc::clone(&run.plan);
+    if let Some(table) = &plan.numbers {
+        let borrowers = BTreeSet::from_iter(assignment.of_stream.iter().copied().filter(|cell| !cell.is_main()));
+        for &cell in &borrowers {
+            let order = Bound::of(Ids::ORDER, &[table.as_bytes(), b"f"]);
+            internal::run(&mut branches.turn_in(cell)?.binding, &order);
+        }
+        rows_of_each(branches, &borrowers).await?;
+    }
     for stage in 0..plan
         .fragments
         .iter()

@@ -24,19 +24,43 @@ pub(super) fn reads_in_several_cells() -> Problem {
     .hint("Draw the numbers in a statement of their own, or take them from RETURNING.")
 }
 
+/// The server in use is about to evaluate a part of the client's statement.
+pub(super) fn begin(turn: &mut Turn<'_>, verdict: &Verdict) -> Sent {
+    effects::provide_for(&mut turn.binding, verdict)?;
+    synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
+    effects::leaves(&mut turn.binding, &verdict.session_effects);
+    effects::leaves(&mut turn.binding, &[SessionEffect::MovesSequence]);
+    turn.routing().has_answered();
+    Ok(())
+}
+
+/// Sends a query with pieces of the client's `statement`, and its parameters.
+pub(super) fn evaluate(turn: &mut Turn<'_>, verdict: &Verdict, sql: &[u8], statement: &Arguments<'_>) {
+    let calls = verdict.route.as_ref().map(|route| route.redirects);
+    let query = Arguments {
+        sql: &turn.redirects().among(calls.unwrap_or_default()).apply(sql).sql,
+        types: statement.types.clone(),
+        bound: &with_results_as_text(statement.bound),
+    };
+    turn.binding.run_instead(&query, Columns::Hidden);
+}
+
+/// Sends a query of ours that connections keep prepared.
+pub(super) fn ask_kept(turn: &mut Turn<'_>, sql: &str, values: &[&[u8]]) {
+    let id = blake3::hash(sql.as_bytes()).as_bytes().first_chunk().copied();
+    turn.binding
+        .ask_bound(&Bound::of(sql, values).kept_as(id.map(u128::from_le_bytes)));
+}
+
 /// Sends the query for the keys of the rows that are `missing`. `statement` is the client's.
 pub(super) fn compute(
     turn: &mut Turn<'_>,
     verdict: &Verdict,
     rows: &InsertRows<'_>,
     missing: &[usize],
-    statement: Arguments<'_>,
+    statement: &Arguments<'_>,
 ) -> Sent {
-    effects::provide_for(&mut turn.binding, verdict)?;
-    synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
-    effects::leaves(&mut turn.binding, &verdict.session_effects);
-    effects::leaves(&mut turn.binding, &[SessionEffect::MovesSequence]);
-    turn.routing().has_answered();
+    begin(turn, verdict)?;
     let mut sql = rows.keys_of(missing);
     if reads_and_draws(verdict) {
         let runs_code = verdict.session_effects.contains(&SessionEffect::Taint);
@@ -48,22 +72,8 @@ pub(super) fn compute(
     }
     let is_kept = missing.len() <= KEPT_KEYS_MAX && missing.iter().all(|row| rows.written(*row).is_none());
     match str::from_utf8(&sql).ok().filter(|_| is_kept) {
-        Some(sql) => {
-            let id = blake3::hash(sql.as_bytes()).as_bytes().first_chunk().copied();
-            turn.binding
-                .ask_bound(&Bound::of(sql, &[]).kept_as(id.map(u128::from_le_bytes)));
-        }
-        None => {
-            let (sql, bound) = (&sql, &with_results_as_text(statement.bound));
-            turn.binding.run_instead(
-                &Arguments {
-                    sql,
-                    bound,
-                    ..statement
-                },
-                Columns::Hidden,
-            );
-        }
+        Some(sql) => ask_kept(turn, sql, &[]),
+        None => evaluate(turn, verdict, &sql, statement),
     }
     Ok(())
 }

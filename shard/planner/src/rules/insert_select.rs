@@ -5,7 +5,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 use pg_raw_parse::raw::OverridingKind;
 use synapse_shard_sql::tree::{inserted_position, offset};
-use synapse_shard_sql::{KeyType, Obstacle, literal, quoted};
+use synapse_shard_sql::{KeyType, Numbered, Obstacle, literal, quoted};
 
 use crate::facts::{RelationFacts, Storage};
 use crate::model::{QueryId, STATEMENT, Trait};
@@ -15,7 +15,7 @@ use crate::planner::strays::is_served;
 use crate::planner::writes::{Target, in_each_cell};
 use crate::planner::{Planner, select_from};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{column, sql};
+use crate::sql::{Sql, column, sql};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
@@ -57,22 +57,43 @@ fn plan_rows(
     .map_err(|refusal| refusal.hint("Name them in the place of the *."))?;
     let (mut fragment, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
     let at = position.unwrap_or(query.outputs.len());
+    let (mut names, mut draws) = (Vec::new(), sql!["*"]);
     if position.is_none() {
-        let draw = format!(
-            "*, CAST(synapse.next_key({}) AS {})",
-            literal(&table.sql()),
-            key_type.sql()
-        );
-        let drawn = Fragment::new(select_from(draw, fragment), Site::Session, at + 1, Strategy::Pushed);
-        fragment = planner.add_fragment(drawn, &Needs::default())?;
-        outputs.push(format!(", synapse_rows.{}", column(at)));
-        name_key(planner, insert, key)?;
+        let (table, of_type) = (literal(&table.sql()), key_type.sql());
+        draws.push(format!(", CAST(synapse.next_key({table}) AS {of_type})"));
+        names.push(quoted(key));
+    }
+    for id in planner.placer.tables.numbered(Some(&table.schema), &table.name) {
+        if inserted_position(insert, &id.name, Some(id.position)).is_none() {
+            draws.push(draw_ids(table, id, fragment));
+            names.push(quoted(&id.name));
+            planner.numbers = Some(table.sql());
+        }
+    }
+    if !names.is_empty() {
+        let drawn = query.outputs.len()..query.outputs.len() + names.len();
+        let rows = Fragment::new(select_from(draws, fragment), Site::Session, drawn.end, Strategy::Pushed);
+        fragment = planner.add_fragment(rows, &Needs::default())?;
+        drawn.for_each(|at| outputs.push(format!(", synapse_rows.{}", column(at))));
+        name_columns(planner, insert, &names.join(", "))?;
     }
     planner.divides_rows = true;
     let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
     let own_rows = sql![select_from(outputs, fragment), " WHERE ", is_own];
     planner.edits.replace(span, own_rows);
     Ok(())
+}
+
+/// A further column for these rows. One cell draws all their ids, so that these ascend with the rows.
+fn draw_ids(table: &RelationFacts, id: &Numbered, rows: usize) -> Sql {
+    let (table, name) = (literal(&table.sql()), literal(&id.name));
+    sql![
+        ", CAST(pg_catalog.jsonb_array_element_text((SELECT pg_catalog.jsonb_agg(it) ",
+        format!("FROM synapse.next_values({table}, {name}, ("),
+        select_from("pg_catalog.count(*)::pg_catalog.int4", rows),
+        ")) AS it), pg_catalog.int4mi((pg_catalog.row_number() OVER ())::pg_catalog.int4, 1)) ",
+        format!("AS {})", id.of_type)
+    ]
 }
 
 /// Each cell inserts its own rows, if their shard key is the column at this position.
@@ -92,8 +113,8 @@ fn keep_key(planner: &mut Planner<'_, '_>, rows: QueryId, position: Option<usize
     planner.provide(&placed.needs)
 }
 
-/// Adds the shard key to the list of columns.
-fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Result<()> {
+/// Adds these to the list of columns.
+fn name_columns(planner: &mut Planner<'_, '_>, insert: &InsertStmt, names: &str) -> Result<()> {
     let Some(Node::ResTarget(first)) = insert.cols().first() else {
         return Err(Refusal::spelling());
     };
@@ -104,8 +125,6 @@ fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Re
         .end;
     let overrides = insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE;
     let clause = if overrides { "" } else { " OVERRIDING SYSTEM VALUE" };
-    planner
-        .edits
-        .replace(end - 1..end, format!(", {}){clause}", quoted(key)));
+    planner.edits.replace(end - 1..end, format!(", {names}){clause}"));
     Ok(())
 }

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use synapse_shard_sql::Route;
+use synapse_shard_sql::{Loans, Route};
 
 use super::database::{Database, RELATIONS};
 use crate::rules::RULES;
@@ -21,6 +21,7 @@ pub(super) struct Options {
     spreads: Spreads,
     reading: Reading,
     has_own_equality: bool,
+    has_loans: bool,
     /// The type that the server gives each column of a fragment.
     column_type: &'static str,
     /// Whether to show the texts that servers and `EXPLAIN` get, too.
@@ -33,6 +34,7 @@ impl Options {
         spreads: Spreads::Queries,
         reading: Reading::Isolated,
         has_own_equality: false,
+        has_loans: false,
         column_type: "bigint",
         prints: false,
     };
@@ -45,6 +47,7 @@ impl Options {
             "in-cells" => self.reading = Reading::InCells,
             "gathered" => self.reading = Reading::Gathered,
             "own-equality" => self.has_own_equality = true,
+            "loans" => self.has_loans = true,
             "intervals" => self.column_type = "interval",
             "records" => self.column_type = "record",
             "oids" => self.column_type = "oid",
@@ -59,6 +62,7 @@ impl Options {
 fn complete_plan(database: &Database, sql: &str, options: Options) -> Result<Plan, Refusal> {
     let (facts, mut tables) = (database.facts(sql)?, database.tables.clone());
     tables.has_own_equality = options.has_own_equality;
+    tables.loans = options.has_loans.then(Loans::default);
     let mut plan = Plan::of(sql, &facts, &tables, options.depth, options.spreads, options.reading)?;
     let name = options.column_type;
     let form = json!({"number": 20, "is_domain": false, "name": name, "element": name, "is_plain": name == "bigint", "is_pseudo": name == "record"});

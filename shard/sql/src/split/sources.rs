@@ -4,6 +4,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
+use super::ids::Column;
 use super::{RowSource, Split};
 use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::statements::Router;
@@ -39,6 +40,12 @@ impl Router<'_> {
             table: relation_sql(relation),
             key: quoted(&table.key),
             key_type: table.key_type,
+            numbered: insert.map_or_else(Vec::new, |insert| {
+                let all = self
+                    .tables
+                    .numbered(relation.schemaname(), relation.relname().unwrap_or_default());
+                all.into_iter().map(|column| Column::of(column, insert)).collect()
+            }),
             overrides: insert.is_some_and(|insert| insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
             position,
             source,

@@ -1,7 +1,7 @@
-use super::{Moments, with_one_clock};
+use super::{Moments, Redirects};
 
 fn rewritten(value: &str) -> String {
-    let text = with_one_clock(format!("VALUES ({value})").as_bytes());
+    let text = Redirects::CLOCK.apply(format!("VALUES ({value})").as_bytes()).sql;
     String::from_utf8(text).unwrap()["VALUES (".len()..]
         .trim_start()
         .to_owned()
@@ -97,4 +97,29 @@ fn a_statement_without_a_moment_needs_no_question() {
     ] {
         assert_eq!(moments(values, "now or never"), None, "{values}");
     }
+}
+
+#[test]
+fn only_the_wanted_calls_change_and_positions_stay_those_of_the_client() {
+    let sql = "SELECT 'é', pg_catalog.nextval('s'), now(), setval('s', 1), app.nextval(1), missing; SELECT 2";
+    let redirected = Redirects::DRAWS.with(Redirects::SETS, true).apply(sql.as_bytes());
+    let text = str::from_utf8(&redirected.sql).unwrap();
+    assert_eq!(
+        text,
+        "SELECT 'é',  synapse.nextval('s'), now(),  synapse.setval('s', 1), app.nextval(1), missing; SELECT 2"
+    );
+    let position = |text: &str, word| text[..text.find(word).unwrap()].chars().count() + 1;
+    for (new, old) in [
+        ("'é'", "'é'"),
+        ("synapse.n", "pg_catalog"),
+        ("now", "now"),
+        ("missing", "missing"),
+    ] {
+        assert_eq!(
+            redirected.position_for_client(position(text, new)),
+            position(sql, old),
+            "{old}"
+        );
+    }
+    assert_eq!(&text[redirected.offset(sql.rfind("SELECT").unwrap())..], "SELECT 2");
 }

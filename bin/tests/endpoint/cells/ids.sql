@@ -1,0 +1,11 @@
+CREATE TABLE task (id serial PRIMARY KEY, org int NOT NULL, title text);
+CREATE TABLE note (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, org int NOT NULL, task int, body text);
+CREATE SEQUENCE bill_no;
+CREATE TABLE bill (org int, no text DEFAULT lpad(nextval('bill_no')::text, 6, '0'), PRIMARY KEY (org, no));
+CREATE TABLE event (id serial, org int NOT NULL, day int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
+CREATE TABLE event1 PARTITION OF event DEFAULT;
+CREATE TABLE seen (org int PRIMARY KEY, at timestamptz, day date);
+CREATE SEQUENCE pooled INCREMENT 50;
+CREATE SEQUENCE tiny MAXVALUE 3;
+CREATE FUNCTION copy_task() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.body := NEW.id; RETURN NEW; END $$;
+CREATE TRIGGER a BEFORE INSERT ON note FOR EACH ROW EXECUTE FUNCTION copy_task()
