@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 20] = [
+const SHARDS: [&str; 21] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -75,10 +75,11 @@ const SHARDS: [&str; 20] = [
     include_str!("../sql/shard/lend.sql"),
     include_str!("../sql/shard/borrow.sql"),
     include_str!("../sql/shard/draws.sql"),
+    include_str!("../sql/shard/queries.sql"),
+    include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
-    include_str!("../sql/shard/queries.sql"),
     include_str!("../sql/shard/order.sql"),
     include_str!("../sql/shard/locks.sql"),
 ];

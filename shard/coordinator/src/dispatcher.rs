@@ -10,10 +10,12 @@ use synapse_shard_relay::{
     Binding, DIVERGED, Direct, Driver, Ended, Exchange, Need, Phase, Problem, Relay, Room, Sent, Stalled, Status, Step,
     rolled_back,
 };
+use synapse_shard_router::Schema;
 use synapse_shard_sql::Redirects;
 
 use crate::broadcast::Framing;
 use crate::coordinator::Task;
+use crate::decide::is_utf8;
 use crate::distributed::Distributed;
 use crate::multi_cell::Answered;
 use crate::routing::{Isolation, Misroute, Routing, too_late_for_cell};
@@ -314,7 +316,14 @@ impl<'a> Turn<'a> {
     /// The functions that would know only the server in use.
     pub(crate) fn redirects(&self) -> Redirects {
         let is_later = self.state.first_branch().is_some_and(|first| first != self.cell());
-        (Redirects::SETS.with(Redirects::CLOCK, is_later)).with(Redirects::DRAWS, !self.cell().is_main())
+        let calls = (Redirects::SETS.with(Redirects::CLOCK, is_later)).with(Redirects::DRAWS, !self.cell().is_main());
+        calls.with(Redirects::DEFAULTS, is_later && self.knows_defaults())
+    }
+
+    /// Whether the catalogue's defaults hold for the transaction, and can stand in the client's texts.
+    pub(crate) fn knows_defaults(&self) -> bool {
+        let is_changed = |routing: &Routing| routing.distributed.broadcasting.schema() == Schema::Changed;
+        !self.state.routing.as_deref().is_some_and(is_changed) && is_utf8(self.binding.relay)
     }
 
     /// If the work draws from a sequence, a later `currval` is routed to the same cell.

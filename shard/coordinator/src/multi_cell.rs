@@ -52,6 +52,8 @@ pub(crate) struct Query {
     portal: Option<Box<[u8]>>,
     /// The description by which the client will read its rows.
     shape: Option<Shape>,
+    /// [`Turn::knows_defaults`].
+    knows_defaults: bool,
 }
 
 /// What the coordinator has made of the message at the cursor.
@@ -149,6 +151,7 @@ pub(crate) fn begin(
         verdict: Arc::clone(verdict),
         portal: portal.map(Box::from),
         shape,
+        knows_defaults: turn.knows_defaults(),
     })))
 }
 

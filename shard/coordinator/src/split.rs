@@ -18,7 +18,7 @@ use synapse_shard_relay::{
     Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Ids, Moments, Route, RowSource, Split, names_last_value};
+use synapse_shard_sql::{Ids, Moments, Redirects, Route, RowSource, Split, names_last_value};
 
 use crate::checks::Check;
 use crate::decide::{Held, values_of};
@@ -360,6 +360,8 @@ impl Splitting {
         let (split, all) = (self.split(), self.shards());
         let (rows, mut cells) = (split.rows(&self.sql), by_cells(turn, all));
         cells.resize(cells.len().max(1), ShardSet::EMPTY);
+        let redirects =
+            (self.route().redirects).among(Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults()));
         let fragment = |(at, shards): (usize, ShardSet)| {
             let has = |row: &usize| self.keys[*row].0.map_or(at == 0, |shard| shards.contains(shard));
             let numbers = Vec::from_iter((0..self.keys.len()).filter(has));
@@ -381,7 +383,7 @@ impl Splitting {
                 rows: numbers,
                 returned: Vec::new(),
                 shards,
-                sql: self.route().redirects.apply(&sql).sql,
+                sql: redirects.apply(&sql, &self.route().timed).sql,
             })
         };
         cells.into_iter().enumerate().map(fragment).collect()

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, VecDeque};
 
 use synapse_shard_buffers::remove;
-use synapse_shard_sql::Redirects;
 
 use crate::inspect::Inspection;
 use crate::kept::Kept;
@@ -51,7 +50,7 @@ pub struct Backend {
     /// Whether the unnamed statement is that of the present client.
     pub(crate) has_unnamed: bool,
     /// Its calls that go to the schema `synapse`.
-    pub(crate) unnamed_redirects: Redirects,
+    pub(crate) unnamed_redirects: u64,
     pub(crate) expected: VecDeque<Expected>,
     /// Whether the server has been told to send all that it owes.
     pub(crate) flushed: bool,

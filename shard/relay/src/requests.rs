@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
-use synapse_shard_sql::Redirects;
 
 use crate::backend::{Answer, Pin};
 use crate::output::RECORD_BYTES_MAX;
@@ -263,8 +262,7 @@ impl Binding<'_> {
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.drop_unnamed();
         self.backend.has_unnamed = false;
-        let redirects = statements::redirects_of(self, verdict);
-        let redirected = (redirects != Redirects::NONE).then(|| Arc::new(redirects.apply(sql)));
+        let redirected = statements::redirected_text(self.relay, sql, verdict).map(Arc::new);
         let sql = redirected.as_ref().map_or(sql, |redirected| &redirected.sql);
         self.relay.exchange.redirected.clone_from(&redirected);
         match (guard(self), converts) {

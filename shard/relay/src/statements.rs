@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Verdict};
-use synapse_shard_sql::Redirects;
+use synapse_shard_sql::{Redirected, Redirects, TimedTables};
 
 use crate::backend::{Answer, Prepared};
 use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape, changed_type};
 use crate::wire::{FromClient, text};
-use crate::{Backend, Binding, Pooling, Problem, Sent, Stalled};
+use crate::{Backend, Binding, Pooling, Problem, Relay, Sent, Stalled};
 
 /// A shared server connection keeps about this many statements. Each takes tens of kilobytes there.
 const PREPARED_MAX: usize = 256;
@@ -39,26 +39,30 @@ impl ServerName<'_> {
     }
 }
 
-/// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared.
-fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], id: u128, redirects: Redirects) -> ServerName<'a> {
-    if name.is_empty() || binding.relay.pooling == Pooling::Session && redirects == Redirects::NONE {
+/// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared. `redirects` is a
+/// [`Redirects::number`].
+fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], id: u128, redirects: u64) -> ServerName<'a> {
+    if name.is_empty() || binding.relay.pooling == Pooling::Session && redirects == 0 {
         return ServerName::Clients(name);
     }
-    ServerName::Shared(shared_name(binding, id ^ u128::from(redirects.number())))
+    ServerName::Shared(shared_name(binding, id ^ u128::from(redirects)))
 }
 
-/// The calls of a statement that go to the schema `synapse` on this connection.
-pub(crate) fn redirects_of(binding: &Binding<'_>, verdict: &Verdict) -> Redirects {
-    let calls = verdict.route.as_ref().map(|route| route.redirects);
-    binding.relay.redirects.among(calls.unwrap_or_default())
+/// The calls of a statement that go to the schema `synapse` on this connection, if any do.
+fn redirects_of<'a>(relay: &Relay, verdict: &'a Verdict) -> Option<(Redirects, &'a TimedTables)> {
+    let route = verdict.route.as_ref()?;
+    Some((relay.redirects.among(route.redirects), &route.timed)).filter(|(calls, _)| *calls != Redirects::NONE)
 }
 
-fn redirected(definition: &[u8], redirects: Redirects) -> Cow<'_, [u8]> {
-    if redirects == Redirects::NONE {
-        return definition.into();
-    }
+/// The text with those calls.
+pub(crate) fn redirected_text(relay: &Relay, sql: &[u8], verdict: &Verdict) -> Option<Redirected> {
+    redirects_of(relay, verdict).map(|(calls, tables)| calls.apply(sql, tables))
+}
+
+fn redirected<'a>(relay: &Relay, definition: &'a [u8], verdict: &Verdict) -> Cow<'a, [u8]> {
     let (sql, types) = text(definition);
-    [&redirects.apply(sql).sql, &b"\0"[..], types].concat().into()
+    let other = redirected_text(relay, sql, verdict).map(|it| [&it.sql, &b"\0"[..], types].concat());
+    other.map_or(definition.into(), Cow::from)
 }
 
 fn shared_name(binding: &Binding<'_>, id: u128) -> [u8; 32] {
@@ -118,7 +122,7 @@ pub(crate) fn parse(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], c
         u128::from(statement.reads_clock) * (u128::from(binding.relay.id) << 48 | binding.relay.names.mark() as u128);
     let shape = prepare(
         binding,
-        server_name(binding, name, statement.id ^ own, Redirects::NONE).bytes(),
+        server_name(binding, name, statement.id ^ own, 0).bytes(),
         definition,
         Answer::Passed,
     );
@@ -140,7 +144,7 @@ fn prepare(binding: &mut Binding<'_>, name: &[u8], definition: &[u8], answer: An
     }
     let definition = &*binding.relay.for_node(definition);
     if name.is_empty() {
-        (binding.backend.has_unnamed, binding.backend.unnamed_redirects) = (true, Redirects::NONE);
+        (binding.backend.has_unnamed, binding.backend.unnamed_redirects) = (true, 0);
         binding.send(FromClient::Parse, &[b"\0", definition], answer);
         return NO_SHAPE.with(Arc::clone);
     }
@@ -187,24 +191,25 @@ pub(crate) fn ensure<'a>(
         return Ok((ServerName::Clients(name), None));
     };
     cache.refresh(&mut named.statement, binding.relay.lexing);
-    let calls = named.statement.verdict.route.as_ref().map(|route| route.redirects);
-    let redirects = binding.relay.redirects.among(calls.unwrap_or_default());
-    if name.is_empty() && binding.backend.has_unnamed && binding.backend.unnamed_redirects == redirects {
-        return Ok((ServerName::Clients(name), Some(Arc::clone(&named.statement.verdict))));
-    }
-    let named = named.clone();
+    let verdict = Arc::clone(&named.statement.verdict);
+    let redirects = redirects_of(binding.relay, &verdict).map_or(0, |(calls, tables)| calls.number(tables));
+    let is_there = name.is_empty() && binding.backend.has_unnamed && binding.backend.unnamed_redirects == redirects;
+    let Some(named) = binding.relay.names.peek(name).filter(|_| !is_there).cloned() else {
+        return Ok((ServerName::Clients(name), Some(verdict)));
+    };
     let on_server = server_name(binding, name, named.statement.id ^ named.own, redirects);
     if name.is_empty() {
         let typed = named.typed();
         let definition = typed.as_deref().unwrap_or(&named.statement.definition);
-        prepare(binding, b"", &redirected(definition, redirects), Answer::Hidden);
+        let definition = redirected(binding.relay, definition, &verdict);
+        prepare(binding, b"", &definition, Answer::Hidden);
         binding.backend.unnamed_redirects = redirects;
     } else if let Some(typed) = ensure_shape(binding, name, on_server.bytes(), &named, describes)? {
         let statement = cache.statement(&typed, binding.relay.lexing);
         binding.relay.names.set(name, Some(Named { statement, ..named }));
         return ensure(binding, name, describes, cache);
     }
-    Ok((on_server, Some(Arc::clone(&named.statement.verdict))))
+    Ok((on_server, Some(verdict)))
 }
 
 /// Returns another definition to try, if the server infers other types for the parameters now.
@@ -229,10 +234,7 @@ fn ensure_shape(
     // While the message has waited, the statement may have got another name or another connection.
     let asked = binding.relay.exchange.fresh.as_ref();
     if !shape.zip(asked).is_some_and(|(shape, asked)| Arc::ptr_eq(shape, asked)) {
-        let definition = redirected(
-            &named.statement.definition,
-            redirects_of(binding, &named.statement.verdict),
-        );
+        let definition = redirected(binding.relay, &named.statement.definition, &named.statement.verdict);
         binding.relay.exchange.fresh = Some(prepare(binding, on_server, &definition, Answer::Hidden));
     }
     binding.drain()?;

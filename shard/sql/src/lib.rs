@@ -43,7 +43,7 @@ pub use keys::{Key, Origin, Text, Value};
 pub use lexer::{Token, TokenKind, tokens};
 pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
-pub use redirects::{Moments, Redirected, Redirects};
+pub use redirects::{Moments, Redirected, Redirects, Timed, TimedColumns, TimedTables};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
 pub use seed::{Seed, Seeds};

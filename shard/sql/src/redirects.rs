@@ -1,10 +1,13 @@
 //! Functions of PostgreSQL that know only their own server. A text calls those of the schema `synapse` instead, which have the
 //! same names. So the columns of its result keep theirs.
 
+mod defaults;
 mod moments;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
+pub use defaults::{Timed, TimedColumns, TimedTables};
 pub use moments::Moments;
 use pg_raw_parse::Node;
 use pg_raw_parse::raw::SQLValueFunctionOp as Op;
@@ -30,6 +33,9 @@ const FUNCTIONS: [(&str, Redirects); 4] = [
 const BEFORE_VALUE: &str = "all and asymmetric between both by case distinct else escape for from having ilike in join lateral \
     leading like not on or placing returning select symmetric then to trailing variadic when where zone";
 
+/// A range of a text, and what is to stand there.
+type Edit = (Range<usize>, Vec<u8>);
+
 /// Some of these functions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Redirects(u8);
@@ -52,6 +58,10 @@ impl Redirects {
     pub const DRAWS: Self = Redirects(2);
     /// `setval`. The cells that borrow have to hear of it.
     pub const SETS: Self = Redirects(4);
+    /// All three.
+    pub const CALLS: Self = Redirects(7);
+    /// The defaults of columns that call a function of [`Redirects::CLOCK`].
+    pub const DEFAULTS: Self = Redirects(8);
 
     /// What this node of a tree calls.
     #[must_use]
@@ -84,21 +94,31 @@ impl Redirects {
         Redirects(self.0 & other.0)
     }
 
-    /// Another one for each set.
+    /// Another one for each text that [`Redirects::apply`] makes of one.
     #[must_use]
-    pub fn number(self) -> u8 {
-        self.0
+    pub fn number(self, tables: &TimedTables) -> u64 {
+        let mut digest = DefaultHasher::new();
+        if self.among(Self::DEFAULTS) != Self::NONE {
+            (self.0, tables).hash(&mut digest);
+            return digest.finish();
+        }
+        self.0.into()
     }
 
-    /// The text with the calls of the schema `synapse`. It must be one that the grammar has read.
+    /// The text with the calls of the schema `synapse`. It must be one that the grammar has read, and `tables` are those of
+    /// its [route](crate::Route::timed).
     #[must_use]
-    pub fn apply(self, sql: &[u8]) -> Redirected {
+    pub fn apply(self, sql: &[u8], tables: &TimedTables) -> Redirected {
         let all = tokens(sql).unwrap_or_default();
         let words = Words { sql, all: &all };
         let keyword = |at| words.keyword(at).filter(|_| self.among(Self::CLOCK) != Self::NONE);
         let calls = (1..all.len()).filter_map(|at| words.call(at, self).or_else(|| keyword(at)));
         let in_bytes = |at: Range<usize>| all[at.start].start..all[at.end - 1].end;
-        let places = Vec::from_iter(calls.map(|(at, call)| (in_bytes(at), call.into_bytes())));
+        let mut places = Vec::from_iter(calls.map(|(at, call)| (in_bytes(at), call.into_bytes())));
+        if self.among(Self::DEFAULTS) != Self::NONE {
+            places.extend(defaults::edits(sql, tables));
+            places.sort_by_key(|(at, _)| (at.start, at.end));
+        }
         Redirected {
             edits: places.iter().map(|(at, call)| (at.clone(), call.len())).collect(),
             sql: replaced(sql, places.into_iter()),
@@ -133,7 +153,7 @@ impl Redirected {
 }
 
 /// The text with other bytes in these places, which come in their order.
-fn replaced(text: &[u8], places: impl Iterator<Item = (Range<usize>, Vec<u8>)>) -> Vec<u8> {
+fn replaced(text: &[u8], places: impl Iterator<Item = Edit>) -> Vec<u8> {
     let (mut edited, mut done) = (Vec::with_capacity(text.len()), 0);
     for (at, bytes) in places {
         edited.extend_from_slice(&text[done..at.start]);

@@ -11,7 +11,7 @@ use crate::keys::Values;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
-use crate::{Broadcast, Key, Obstacle, Redirects, Seed, Tables, Text, Value};
+use crate::{Broadcast, Key, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Value};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -55,6 +55,8 @@ pub struct Route {
     pub seed: Seed,
     /// The functions that the text calls, and that know only their own server.
     pub redirects: Redirects,
+    /// The tables that it writes, and whose defaults call such a function.
+    pub timed: TimedTables,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -158,7 +160,7 @@ impl Route {
         router.place_broadcast();
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
         // A schema change would store the other calls.
-        let known = Redirects::CLOCK
+        let known = (Redirects::CLOCK.with(Redirects::DEFAULTS, true))
             .with(Redirects::DRAWS, lends)
             .with(Redirects::SETS, lends);
         let known = Redirects::NONE.with(known, router.route.broadcast < Broadcast::Block);

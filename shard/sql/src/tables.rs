@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, Seeds};
+use crate::{Broadcast, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -60,8 +60,11 @@ pub struct Tables {
     #[serde(deserialize_with = "Seeds::if_sent")]
     pub seeds: Seeds,
     /// `None` unless `main` lends the numbers of sequences to the other cells.
-    #[serde(deserialize_with = "Loans::if_sent")]
+    #[serde(deserialize_with = "if_sent")]
     pub loans: Option<Loans>,
+    /// The defaults that read the clock.
+    #[serde(deserialize_with = "if_sent")]
+    pub timed: Timed,
 }
 
 /// What a route needs to know of the sequences that cells share.
@@ -82,11 +85,9 @@ pub struct Numbered {
     pub of_type: String,
 }
 
-impl Loans {
-    /// The message of a node of version 0.2.0 ends before these.
-    fn if_sent<'de, D: Deserializer<'de>>(rest: D) -> Result<Option<Self>, D::Error> {
-        Ok(Option::deserialize(rest).unwrap_or_default())
-    }
+/// The message of a node of version 0.2.0 ends before such a field.
+fn if_sent<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(rest: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(rest).unwrap_or_default())
 }
 
 /// One meaning of a name.
@@ -283,6 +284,15 @@ impl Tables {
             .flat_map(|(_, columns)| columns)
             .filter(is_in_all)
             .collect()
+    }
+
+    /// `None` unless all tables that this name can mean are alike.
+    pub(crate) fn timed(&self, schema: Option<&str>, name: &str) -> Option<TimedColumns> {
+        let is_meant = |(schemas, _): &&(Vec<String>, _)| match schema {
+            Some(schema) => schemas.iter().any(|it| it == schema),
+            None => schemas.len() == self.named(None, name).len(),
+        };
+        self.timed.0.get(name)?.iter().find(is_meant).map(|(_, it)| it.clone())
     }
 
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {

@@ -14,7 +14,7 @@ const SCHEMA: &str = "CREATE TABLE orders (id serial PRIMARY KEY, k int NOT NULL
 const POSITION: &str = "SELECT last_value FROM orders_id_seq";
 const TABLES: &str = include_str!("ids.sql");
 const SHARD: &str =
-    "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen}'::regclass[]) AS it";
+    "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job}'::regclass[]) AS it";
 
 async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
     let shard = cluster.value("b1", &format!("SELECT synapse.shard_of({org})")).await;
@@ -130,6 +130,11 @@ async fn a_tenants_ids_ascend_through_moves_and_failovers_and_while_main_is_down
         cluster.start_again(node, What::Engine).await;
     }
     cluster.writer_of(&MAIN).await;
+    // `main` draws for both rows.
+    let divided = "INSERT INTO task (org, title) VALUES (2, 'divided'), (3, 'divided')";
+    client.value(divided).await;
+    let id = client.value("SELECT max(id) FROM task WHERE org = 2").await;
+    ids.push(id.parse().unwrap());
     ids.push(insert(&mut client, 2).await);
     move_org(&cluster, 2, "main").await;
     ids.push(insert(&mut client, 2).await);
@@ -145,7 +150,7 @@ async fn a_tenants_ids_ascend_through_moves_and_failovers_and_while_main_is_down
     let mut client = cluster.client("n1").await;
     client.value(many).await;
     let count = "SELECT count(*) FROM task WHERE org = 2";
-    assert_eq!(client.value(count).await, "5006");
+    assert_eq!(client.value(count).await, "5007");
 }
 
 #[tokio::test]

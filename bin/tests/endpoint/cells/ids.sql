@@ -5,6 +5,15 @@ CREATE TABLE bill (org int, no text DEFAULT lpad(nextval('bill_no')::text, 6, '0
 CREATE TABLE event (id serial, org int NOT NULL, day int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
 CREATE TABLE event1 PARTITION OF event DEFAULT;
 CREATE TABLE seen (org int PRIMARY KEY, at timestamptz, day date);
+CREATE DOMAIN moment AS timestamptz DEFAULT CURRENT_TIMESTAMP;
+CREATE TABLE job (org int, n int, made moment, due timestamp(3) DEFAULT (now() AT TIME ZONE 'utc') + '1 day',
+                  changed timestamptz, changed_utc timestamp, PRIMARY KEY (org, n));
+CREATE TABLE log (n int PRIMARY KEY, at timestamptz DEFAULT now());
+CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN NEW.changed := now(); NEW.changed_utc := timezone('utc', CURRENT_TIMESTAMP); RETURN NEW; END $$;
+CREATE TRIGGER touch BEFORE UPDATE OF n ON job FOR EACH ROW EXECUTE FUNCTION touch();
+CREATE VIEW on_time AS SELECT count(*) FROM job
+ WHERE made = now() AND due = (now() AT TIME ZONE 'utc' + '1 day')::timestamp(3);
 CREATE SEQUENCE pooled INCREMENT 50;
 CREATE SEQUENCE tiny MAXVALUE 3;
 CREATE FUNCTION copy_task() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.body := NEW.id; RETURN NEW; END $$;

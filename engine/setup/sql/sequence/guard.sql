@@ -169,7 +169,8 @@ AS $$
 DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
-                            synapse.refuse_unseen, synapse.number_again, synapse.refuse_unchecked}';
+                            synapse.refuse_unseen, synapse.number_again, synapse.refuse_unchecked,
+                            synapse.put_times}';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN

@@ -18,4 +18,5 @@ GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served,
     synapse.look TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, synapse.before_draws,
     synapse.keeps_draw, synapse.draw_again, synapse.spell_default, synapse.next_values, synapse.next_identities,
-    synapse.announce_setval, synapse.order_draws TO PUBLIC;
+    synapse.announce_setval, synapse.order_draws, synapse.retimed(timestamptz, integer),
+    synapse.retimed(timestamp, integer), synapse.has_own_time, synapse.times_to_put TO PUBLIC;

@@ -77,6 +77,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
       FROM synapse.unpaired
     UNION ALL
     TABLE synapse.draw_triggers
+    UNION ALL
+    TABLE synapse.clock_triggers
 $view$); END $$;
 
 -- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
@@ -97,7 +99,7 @@ BEGIN
        FROM synapse.unpaired u
       WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
-               FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^!?synapse_shard_' AND tgisinternal) g
+               FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^[!~]?synapse_shard_' AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
               WHERE name IS NULL OR tgname IS NULL ORDER BY name IS NOT NULL, coalesce(relation, tgrelid)
     LOOP
@@ -187,7 +189,7 @@ BEGIN
         AND NOT synapse.is_main();
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
-    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
+    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
        OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
        OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;

@@ -1,6 +1,7 @@
 //! Reads what endpoints need to know to find the cell of a statement.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use synapse_shard_classify::{Sources, Use};
 use synapse_shard_sql::{
@@ -17,6 +18,8 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
     SELECT concat(oid, relname, relnamespace::regnamespace) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't' \
     UNION ALL SELECT to_jsonb(n) ->> 'lends' FROM synapse.node n \
     UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
+    UNION ALL SELECT concat(d.xmin, a.xmin) FROM pg_attrdef d JOIN pg_attribute a ON attrelid = adrelid AND attnum > 0 \
+               WHERE d.adbin::text ~ ':funcid (1299|2647) |SQLVALUEFUNCTION' AND EXISTS (SELECT FROM synapse.kinds) \
     UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
@@ -45,6 +48,18 @@ const NUMBERED: &str = "SELECT DISTINCT relname::text, nspname::text, attname::t
     FROM synapse.numbered_shards s JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
     JOIN pg_type t ON t.oid = (SELECT atttypid FROM pg_attribute a WHERE (attrelid, a.attnum) = (relation, s.attnum)) \
     WHERE NOT is_key ORDER BY 1, 2, 5";
+/// The functions are `now` and `transaction_timestamp`. A role with rights to single columns may have none to such a one.
+const TIMED: &str = r"
+    SELECT relname::text, array_agg(nspname::text), names, defaults
+      FROM (SELECT relname, relnamespace, array_agg(attname::text ORDER BY attnum) AS names,
+                   array_agg(CASE WHEN is_timed THEN pg_get_expr(tree, 0) END ORDER BY attnum) AS defaults
+              FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
+              JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
+                   coalesce(adbin, typdefaultbin) AS tree,
+                   LATERAL (SELECT tree::text ~ ':funcid (1299|2647) |SQLVALUEFUNCTION :op [0-8] ') AS its (is_timed)
+             WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relhasrules
+             GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed) AND bool_and(attacl::text !~ '=[^/]*a' IS NOT FALSE)) AS timed
+      JOIN pg_namespace n ON n.oid = relnamespace AND nspname <> 'synapse' GROUP BY 1, 3, 4";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
     WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";
@@ -73,6 +88,11 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
     tables.loans = loans(session).await?;
+    for row in session.query(TIMED, &[]).await? {
+        let (names, defaults): (Vec<String>, Vec<Option<String>>) = (row.try_get(2)?, row.try_get(3)?);
+        let form = (row.try_get(1)?, Arc::new(names.into_iter().zip(defaults).collect()));
+        tables.timed.0.entry(row.try_get(0)?).or_default().push(form);
+    }
     for row in session.query(TRANSITIONS, &[]).await? {
         sources.transitions.push((row.try_get(0)?, row.try_get(1)?));
     }

@@ -1,5 +1,6 @@
 //! The tasks of a multi-cell query, from its plan to its rows.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use synapse_shard_classify::{SessionEffect, Verdict};
 use synapse_shard_planner::{Ending, Gathered, Plan, Printed, Reading, Strays};
 use synapse_shard_relay::wire::{FromServer, Request, Response, values};
 use synapse_shard_relay::{Bound, InternalExchange, Keep, Problem, Relay, Results, Room, effects, sequences};
-use synapse_shard_sql::Crossing;
+use synapse_shard_sql::{Crossing, Redirects};
 
 use crate::answers::{WRONG_CELL, row_of_another_cell};
 use crate::branches::Branches;
@@ -42,9 +43,14 @@ impl Run {
         let further = Vec::from_iter(printed.parameters.iter().map(|column| self.gathered.get(*column)));
         // A plan for any rows would not suit many.
         let key = self.kept.filter(|_| !self.gathered.are_many());
-        let digest = key.map(|key| blake3::keyed_hash(key.as_bytes(), printed.sql.as_bytes()));
+        let route = (self.query.verdict.route.as_ref()).filter(|it| self.query.knows_defaults && !it.timed.is_empty());
+        let timed = route.map(|route| Redirects::DEFAULTS.apply(printed.sql.as_bytes(), &route.timed).sql);
+        let sql = timed
+            .as_deref()
+            .map_or(Cow::from(&printed.sql), String::from_utf8_lossy);
+        let digest = key.map(|key| blake3::keyed_hash(key.as_bytes(), sql.as_bytes()));
         let id = digest.and_then(|digest| digest.as_bytes().first_chunk().copied().map(u128::from_le_bytes));
-        self.query.bound.with(&printed.sql, &further, results).kept_as(id)
+        self.query.bound.with(&sql, &further, results).kept_as(id)
     }
 
     pub(super) fn parameters(&self) -> usize {

@@ -38,7 +38,11 @@ pub(super) fn begin(turn: &mut Turn<'_>, verdict: &Verdict) -> Sent {
 pub(super) fn evaluate(turn: &mut Turn<'_>, verdict: &Verdict, sql: &[u8], statement: &Arguments<'_>) {
     let calls = verdict.route.as_ref().map(|route| route.redirects);
     let query = Arguments {
-        sql: &turn.redirects().among(calls.unwrap_or_default()).apply(sql).sql,
+        sql: &turn
+            .redirects()
+            .among(calls.unwrap_or_default())
+            .apply(sql, &Vec::new())
+            .sql,
         types: statement.types.clone(),
         bound: &with_results_as_text(statement.bound),
     };

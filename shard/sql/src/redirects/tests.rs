@@ -1,7 +1,9 @@
 use super::{Moments, Redirects};
 
 fn rewritten(value: &str) -> String {
-    let text = Redirects::CLOCK.apply(format!("VALUES ({value})").as_bytes()).sql;
+    let text = Redirects::CLOCK
+        .apply(format!("VALUES ({value})").as_bytes(), &Vec::new())
+        .sql;
     String::from_utf8(text).unwrap()["VALUES (".len()..]
         .trim_start()
         .to_owned()
@@ -102,7 +104,9 @@ fn a_statement_without_a_moment_needs_no_question() {
 #[test]
 fn only_the_wanted_calls_change_and_positions_stay_those_of_the_client() {
     let sql = "SELECT 'é', pg_catalog.nextval('s'), now(), setval('s', 1), app.nextval(1), missing; SELECT 2";
-    let redirected = Redirects::DRAWS.with(Redirects::SETS, true).apply(sql.as_bytes());
+    let redirected = Redirects::DRAWS
+        .with(Redirects::SETS, true)
+        .apply(sql.as_bytes(), &Vec::new());
     let text = str::from_utf8(&redirected.sql).unwrap();
     assert_eq!(
         text,
@@ -122,4 +126,29 @@ fn only_the_wanted_calls_change_and_positions_stay_those_of_the_client() {
         );
     }
     assert_eq!(&text[redirected.offset(sql.rfind("SELECT").unwrap())..], "SELECT 2");
+}
+
+#[test]
+fn a_write_spells_out_each_default_that_reads_the_clock() {
+    let columns = [("k", None), ("At", Some("CURRENT_DATE".to_owned())), ("n", None)];
+    let columns = Vec::from(columns.map(|(name, default)| (name.to_owned(), default)));
+    let tables = vec![([None, Some("t".to_owned())], columns.into())];
+    // `[…]` is added, and `?` stands for the default.
+    for wanted in [
+        "INSERT INTO t (k[, \"At\"]) VALUES (1[, ?]), (2[, ?]) ON CONFLICT (k) DO UPDATE SET n = DEFAULT RETURNING *",
+        "insert into T as u [(\"k\", \"At\") ]OVERRIDING SYSTEM VALUE values (1[, ?]); SELECT 1",
+        "INSERT INTO t VALUES (1, ?), (2, '2020-01-01'); UPDATE t SET n = DEFAULT, \"At\" = ?",
+        "WITH a AS (INSERT INTO t (k[, \"At\"]) SELECT 1[, ?]) INSERT INTO t (k[, \"At\"]) WITH b AS (SELECT 2) SELECT *[, ?] FROM b",
+        "INSERT INTO t (k[, \"At\"]) SELECT DISTINCT ON (a) a IS DISTINCT FROM b AS from[, ?] FROM c UNION ALL (VALUES (1[, ?]))",
+        "INSERT INTO t [(\"k\", \"At\") ]SELECT mode() WITHIN GROUP (ORDER BY u.order)[, ?] FROM u FOR UPDATE",
+        "MERGE INTO t USING u ON true WHEN MATCHED THEN UPDATE SET \"At\" = ? WHEN NOT MATCHED THEN INSERT (k[, \"At\"]) VALUES (1[, ?])",
+        "INSERT INTO t SELECT * FROM u; INSERT INTO t (k) TABLE u; INSERT INTO s.t (k) VALUES (1); INSERT INTO u VALUES (1, DEFAULT)",
+    ] {
+        let sent = String::from_iter(wanted.split(['[', ']']).step_by(2)).replace('?', "DEFAULT");
+        let wanted = wanted.replace(['[', ']'], "").replace('?', "(synapse.current_date())");
+        let got = Redirects::DEFAULTS.apply(sent.as_bytes(), &tables).sql;
+        assert_eq!(String::from_utf8(got).unwrap(), wanted);
+    }
+    let got = Redirects::DEFAULTS.apply(b"INSERT INTO t DEFAULT VALUES", &tables).sql;
+    assert_eq!(got, b"INSERT INTO t (\"At\") VALUES ((synapse.current_date()))");
 }
