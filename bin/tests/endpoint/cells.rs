@@ -11,6 +11,7 @@ mod broadcasts;
 mod commits;
 mod failures;
 mod ids;
+mod keys;
 mod migrations;
 mod moves;
 mod order;

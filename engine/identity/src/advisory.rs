@@ -86,6 +86,8 @@ locks! {
         // Stands for all shards.
         all_shards = 256,
     }
+    // The key has some bits of a unique value that the transaction has claimed (`shard/claims.sql`).
+    claim = 1_400_456_221 {}
 
     provisional = 1_937_337_968 {
         // Shared by a provisional transaction for as long as it can still commit (`endpoint.sql`).

@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 21] = [
+const SHARDS: [&str; 23] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -77,6 +77,8 @@ const SHARDS: [&str; 21] = [
     include_str!("../sql/shard/draws.sql"),
     include_str!("../sql/shard/queries.sql"),
     include_str!("../sql/shard/clock.sql"),
+    include_str!("../sql/shard/claims.sql"),
+    include_str!("../sql/shard/keys.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
@@ -149,7 +151,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.lend, synapse.want_spares, synapse.await_spares, synapse.place_spares, synapse.plan_recalls, \
     synapse.end_recall, synapse.await_borrowers, synapse.loan_requests, synapse.take_loan, synapse.answer_borrowers, \
     synapse.end_blocks, synapse.hear_setval, synapse.wanted_spares, synapse.replace_spares, synapse.use_spare, \
-    synapse.give_up_spares, \
+    synapse.give_up_spares, synapse.holds_in_all_cells, synapse.is_per_cell, synapse.sweep_claims, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
 

@@ -14,6 +14,7 @@
 
 mod branch;
 mod cell;
+mod claims;
 mod clients;
 mod counts;
 mod database;

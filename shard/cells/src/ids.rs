@@ -89,7 +89,12 @@ pub(crate) async fn watch(writers: &Writers) {
         if cells.len() < 2 {
             continue;
         }
-        let error = watch.look(writers, writers.node.shared.cell(), &cells).await.err();
+        let swept = writers.node.rows("SELECT synapse.sweep_claims()", &[]).await.err();
+        let error = watch
+            .look(writers, writers.node.shared.cell(), &cells)
+            .await
+            .err()
+            .or(swept);
         failures = error.as_ref().map_or(0, |_| failures.saturating_add(1));
         if let Some(error) = error.filter(|_| failures == FAILURES_MAX) {
             tracing::warn!(%error, "sequences cannot be compared with the ids in other cells; retrying");

@@ -6,11 +6,11 @@ use synapse_shard_map::Shard;
 use synapse_shard_relay::wire::{Field, Response, text};
 use synapse_shard_relay::{Problem, Stalled, Status, effects};
 
-use crate::commit;
 use crate::coordinator::Task;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::routing::{Misroute, shards_have_moved};
 use crate::split::copy;
+use crate::{broadcast, commit};
 
 /// The SQLSTATE of `synapse.enter` and of the guard.
 pub(crate) const WRONG_CELL: &[u8] = b"57P99";
@@ -141,10 +141,7 @@ pub(crate) fn takes_tag(turn: &mut Turn<'_>, message: Response<'_>) -> bool {
 /// Returns true if the other cells have to follow or to end, before the client's exchange does.
 pub(crate) fn takes_ready(turn: &mut Turn<'_>, status: Status) -> bool {
     let (is_open, is_implicit) = (status == Status::InBlock, turn.exchange().is_implicit);
-    let is_due = turn
-        .state
-        .distributed()
-        .is_some_and(|distributed| distributed.broadcasting.is_due());
+    let due = turn.state.distributed().and_then(|all| broadcast::due_task(all));
     let is_check_due = turn.state.distributed().is_some_and(|all| all.is_check_due);
     let Stalled = match (is_open, is_implicit) {
         (true, _) if turn.state.progress.framing.take_commit() => {
@@ -153,9 +150,11 @@ pub(crate) fn takes_ready(turn: &mut Turn<'_>, status: Status) -> bool {
         }
         (true, true) => commit::begin(turn),
         (false, true) => turn.pause(Task::RollBack),
-        (true, false) if is_due => turn.pause(Task::Broadcast),
-        (true, false) if is_check_due => turn.pause(Task::CheckConstraints),
-        (_, false) => return false,
+        (true, false) => match due.or(is_check_due.then_some(Task::CheckConstraints)) {
+            Some(task) => turn.pause(task),
+            None => return false,
+        },
+        (false, false) => return false,
     };
     true
 }

@@ -101,7 +101,7 @@ pub(crate) fn turn_on<'a, C: Cells>(cells: &'a mut C, connection: &'a mut C::Con
 }
 
 /// The first value of `rows` is when the branch began, in seconds with six decimals.
-fn note_begin(host: &impl Host, branch: &impl Connection, rows: &[Row]) {
+pub(crate) fn note_begin(host: &impl Host, branch: &impl Connection, rows: &[Row]) {
     let began = rows
         .first()
         .and_then(|row| row.first()?.as_ref()?.replace('.', "").parse().ok());
@@ -327,7 +327,13 @@ impl<'a, C: Cells> Branches<'a, C> {
     fn give_back_parked(&mut self) {
         let first = self.first();
         self.connections.activate(first);
-        for mut branch in self.connections.parked.drain(..) {
+        self.give_back(&self.connections.cells());
+    }
+
+    /// The parked connections to these cells have no transaction any more.
+    pub(crate) fn give_back(&mut self, cells: &BTreeSet<CellName>) {
+        let is_meant = |branch: &mut C::Connection| cells.contains(&branch.node().cell());
+        for mut branch in self.connections.parked.extract_if(.., is_meant) {
             if handover::release_unread(&mut turn_on(self.cells, &mut branch).binding) {
                 branch.give_back();
             }

@@ -21,9 +21,9 @@ use crate::checks::Check;
 use crate::coordinator::Task;
 use crate::decide::Held;
 use crate::dispatcher::Turn;
-use crate::distributed::sync;
+use crate::distributed::{Distributed, sync};
 use crate::port::Cells;
-use crate::{decide, one_cell};
+use crate::{claims, decide, one_cell};
 
 /// Takes the broadcast lock, as `synapse.begin_broadcast` does.
 pub(crate) const LOCK_BROADCASTS: &str = concat!(
@@ -149,12 +149,25 @@ impl Framing {
         }
     }
 
+    /// The tag of the `Query` or the `Execute` that is about to be sent has to wait.
+    pub(crate) fn hold_tag(&mut self, message: FromClient) {
+        self.tag = match message {
+            FromClient::Query => HeldTag::OfQuery,
+            _ => HeldTag::Bound,
+        };
+    }
+
     pub(crate) fn tag_of_execute(&self) -> Tag {
         if self.tag == HeldTag::Bound {
             Tag::Owed
         } else {
             Tag::Shown
         }
+    }
+
+    /// A tag waits whose message was no `Execute`.
+    pub(crate) fn await_tag(&mut self) {
+        self.tag = HeldTag::Awaited;
     }
 
     pub(crate) fn executes(&mut self) {
@@ -205,14 +218,29 @@ pub(crate) fn begin(
         (exchange.block, exchange.is_implicit) = (Status::InBlock, false);
         turn.binding.run(&begin);
         turn.binding.relay.show(FromServer::CommandComplete, b"BEGIN\0");
-    } else if exchange.block == Status::Idle {
+    }
+    open_block(turn);
+    Ok(changes)
+}
+
+/// Afterwards only the coordinator commits the transaction.
+pub(crate) fn open_block(turn: &mut Turn<'_>) {
+    let exchange = turn.exchange();
+    if exchange.block == Status::Idle {
         (exchange.block, exchange.is_implicit) = (Status::InBlock, true);
         turn.binding.run("BEGIN");
     }
     if turn.state.first_branch().is_none() {
         sync::park(turn);
     }
-    Ok(changes)
+}
+
+/// What the other cells have to do before the last statement ends, if anything.
+pub(crate) fn due_task(distributed: &Distributed) -> Option<Task> {
+    match distributed.broadcasting.is_due() {
+        true => Some(Task::Broadcast),
+        false => distributed.claiming.is_due().then_some(Task::Claims),
+    }
 }
 
 /// The law **our locks come first**. Such a statement is parsed in `main`, and after [`LOCK_BROADCASTS`]. One that is only prepared,
@@ -290,9 +318,11 @@ pub(crate) fn follow_before(turn: &mut Turn<'_>, next: FromClient) -> Sent {
     }
     turn.binding.drain()?;
     turn.state.progress.framing.tag = HeldTag::None;
-    match turn.exchange().owed {
-        Some(_) => Err(turn.pause(Task::Broadcast)),
-        None => Ok(()),
+    let task = due_task(turn.distributed());
+    match (turn.exchange().owed.is_some(), task) {
+        (true, task) => Err(turn.pause(task.unwrap_or(Task::Broadcast))),
+        (false, Some(Task::Claims)) if !turn.has_failed() => Err(turn.pause(Task::Claims)),
+        (false, _) => Ok(()),
     }
 }
 
@@ -301,7 +331,11 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     let here = branches.connections.active_cell();
     branches.park();
     branches.end_clients_exchange().await?;
-    let refusal = refusal(follow::changes(branches, Round::Statement).await)?;
+    let followed = async {
+        follow::changes(branches, Round::Statement).await?;
+        Box::pin(claims::check(branches)).await
+    };
+    let refusal = refusal(followed.await)?;
     branches.connections.activate(here);
     branches.resume();
     go_on(&mut branches.turn(), refusal);

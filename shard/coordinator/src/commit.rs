@@ -21,8 +21,8 @@ use crate::coordinator::Task;
 use crate::dispatcher::Turn;
 use crate::distributed::sync;
 use crate::distributed::sync::Begin;
-use crate::lock;
 use crate::port::{Cells, Connection, Counted, Host, Node};
+use crate::{claims, lock};
 
 /// Before the vote of a change of all cells: the holder of the DDL lock need not ask to commit (`synapse.ask_to_commit`).
 const EXPECTS_CARRIER: &str = "SELECT pg_catalog.set_config('synapse.ddl_carried', 'on', true)";
@@ -59,9 +59,16 @@ pub(crate) fn begin(turn: &mut Turn<'_>) -> Stalled {
 /// [`Task::Commit`].
 pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
     branches.park();
-    if branches.distributed().broadcasting.has_begun()
-        && let Some(problem) = refusal(follow::before_commit(branches).await)?
-    {
+    let followed = async {
+        if branches.distributed().broadcasting.has_begun() {
+            follow::before_commit(branches).await?;
+        }
+        if branches.distributed().claiming.is_due() {
+            Box::pin(claims::check(branches)).await?;
+        }
+        Ok(())
+    };
+    if let Some(problem) = refusal(followed.await)? {
         return branches.roll_back(End::Failed(problem)).await;
     }
     // Deferred triggers may read the settings.

@@ -14,7 +14,7 @@ use crate::multi_cell::retries::SnapshotRetries;
 use crate::multi_cell::{Query, run};
 use crate::port::{Cells, Host};
 use crate::split::copy;
-use crate::{broadcast, commit, constraints, each_cell, one_cell};
+use crate::{broadcast, claims, commit, constraints, each_cell, one_cell};
 
 /// Work on a transaction's connections. The client's message stays where it is meanwhile, and is tried again afterwards.
 #[derive(Debug)]
@@ -31,6 +31,8 @@ pub(crate) enum Task {
     Copy,
     /// The other cells follow what `main` has changed.
     Broadcast,
+    /// They search for the unique values that the last statement has claimed.
+    Claims,
     /// The other cells run the next statement, each on a connection of its own.
     EachCell(Maintenance),
     MultiCellQuery(Query),
@@ -194,6 +196,7 @@ async fn carry_out(branches: &mut Branches<'_, impl Cells>, task: Task) -> Resul
         Task::BeginCopies(texts) => copy::begin_others(branches, texts).await,
         Task::Copy => copy::feed_others(branches).await,
         Task::Broadcast => broadcast::run(branches).await,
+        Task::Claims => Box::pin(claims::run(branches)).await,
         Task::EachCell(work) => each_cell::run(branches, &work).await,
         Task::MultiCellQuery(query) => Box::pin(run::query(branches, query)).await,
         Task::Fetch(portal, limit) => Box::pin(run::fetch(branches, portal, limit)).await,

@@ -14,7 +14,7 @@ use synapse_shard_sql::{Broadcast, Obstacle, Route};
 use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
-use crate::split::ids;
+use crate::split::{ids, upserts};
 use crate::{broadcast, each_cell, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
@@ -80,6 +80,9 @@ fn run(
     );
     let placed = match seed::check(turn, &route, decision) {
         Decision::OneCell(Target::Cell(cell)) if !cell.is_main() && ids::are_in_main_only(turn, &route) => {
+            return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
+        }
+        Decision::OneCell(Target::Cell(_) | Target::Unknown) if upserts::of(&route).is_some() => {
             return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
         }
         Decision::OneCell(target) => one_cell::place(turn, target, needs, verdict).map(|()| Broadcast::None),

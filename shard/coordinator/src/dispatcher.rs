@@ -14,6 +14,7 @@ use synapse_shard_router::Schema;
 use synapse_shard_sql::Redirects;
 
 use crate::broadcast::Framing;
+use crate::claims::Upserted;
 use crate::coordinator::Task;
 use crate::decide::is_utf8;
 use crate::distributed::Distributed;
@@ -75,6 +76,8 @@ pub struct Server {
 pub(crate) struct Progress {
     /// The `INSERT` at the cursor, if its rows go to several cells.
     pub(crate) splitting: Option<Box<Splitting>>,
+    /// What has become of its last fragment, if that has run in a savepoint.
+    pub(crate) upserted: Option<Upserted>,
     pub(crate) copying: Option<Box<Copying>>,
     /// What the coordinator has made of the multi-cell query at the cursor.
     pub(crate) multi_cell: Option<Answered>,

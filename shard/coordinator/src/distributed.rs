@@ -15,6 +15,7 @@ use synapse_shard_relay::settings::literal;
 use synapse_shard_relay::{Problem, Settings};
 
 use crate::broadcast::Broadcasting;
+use crate::claims::Claiming;
 use crate::constraints;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Reads;
@@ -80,6 +81,7 @@ pub(crate) struct Distributed {
     /// The reference tables on which its statements have taken locks that foreign keys wait for.
     locked_references: BTreeSet<String>,
     pub(crate) broadcasting: Broadcasting,
+    pub(crate) claiming: Claiming,
     /// The portals of split `INSERT`s. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
     /// The portals that stand for a portal in each of several cells. No server runs these either.
@@ -144,6 +146,7 @@ impl Distributed {
     fn undone(&mut self) {
         self.has_undone = self.first.is_some();
         self.broadcasting.undone();
+        self.claiming.undone();
         self.cursors.clear();
         self.forget_checks();
         self.forget_reference_locks();

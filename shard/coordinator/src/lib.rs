@@ -33,6 +33,7 @@ mod answers;
 mod branches;
 mod broadcast;
 mod checks;
+mod claims;
 mod commit;
 mod constraints;
 mod coordinator;

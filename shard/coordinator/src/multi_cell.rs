@@ -35,7 +35,7 @@ use crate::coordinator::Task;
 use crate::decide::Routed;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
-use crate::{broadcast, checks, decide, distributed, split};
+use crate::{broadcast, checks, claims, decide, distributed, split};
 
 /// What comes before and after a query of many gathered rows is planned.
 const PLAN_FOR_ROWS: [&str; 2] = [
@@ -165,6 +165,7 @@ pub(crate) fn end_query(turn: &mut Turn<'_>, answered: Answered, cache: &mut Cac
                 return split::query(turn, &verdict, &query.bound.sql);
             }
             query.bind(turn, b"", &verdict, routed)?;
+            claims::begin(turn, &verdict, None);
             synapse_shard_relay::commit::runs(&mut turn.binding, verdict.effect)?;
             effects::leaves(&mut turn.binding, &verdict.session_effects);
             distributed::note_statement(turn, &verdict);

@@ -14,7 +14,7 @@ use crate::decide::Routed;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Answered;
 use crate::split::{Splitting, copy};
-use crate::{broadcast, checks, commit, constraints, decide, distributed, multi_cell, one_cell, split};
+use crate::{broadcast, checks, claims, commit, constraints, decide, distributed, multi_cell, one_cell, split};
 
 /// Sends one message, in the cell where it belongs.
 pub(crate) fn send(turn: &mut Turn<'_>, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
@@ -76,6 +76,9 @@ fn run_query(turn: &mut Turn<'_>, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
         Routed::SplitInsert(_) => return split::query(turn, verdict, sql),
         Routed::MultiCellQuery => multi_cell::begin(turn, verdict, arguments, None, None).map(|()| None)?,
     };
+    if check.is_some() && claims::begin(turn, verdict, None) && verdict.route.as_ref().is_some_and(|it| it.is_lone) {
+        turn.state.progress.framing.hold_tag(FromClient::Query);
+    }
     turn.binding.query(sql, verdict, |binding| {
         let turn = &mut Turn::of(turn.state, binding);
         distributed::note_statement(turn, verdict);
@@ -151,6 +154,12 @@ fn needs_types(statement: &Statement) -> bool {
 
 fn execute(turn: &mut Turn<'_>, body: &[u8]) -> Sent {
     let verdict = turn.binding.relay.transaction.portal(text(body).0).cloned();
+    if verdict
+        .as_ref()
+        .is_some_and(|verdict| claims::begin(turn, verdict, None))
+    {
+        turn.state.progress.framing.hold_tag(FromClient::Execute);
+    }
     turn.binding
         .execute(body, turn.state.progress.framing.tag_of_execute())?;
     turn.state.progress.framing.executes();

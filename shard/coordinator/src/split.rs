@@ -5,6 +5,7 @@
 pub(crate) mod copy;
 pub(crate) mod ids;
 mod keys;
+pub(crate) mod upserts;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat;
@@ -18,12 +19,14 @@ use synapse_shard_relay::{
     Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Ids, Moments, Redirects, Route, RowSource, Split, names_last_value};
+use synapse_shard_sql::{Ids, InsertRows, Moments, Redirects, Route, RowSource, Split, Upsert, names_last_value};
 
 use crate::checks::Check;
+use crate::claims::OnConflict;
+use crate::coordinator::Task;
 use crate::decide::{Held, values_of};
 use crate::dispatcher::Turn;
-use crate::{checks, distributed, one_cell};
+use crate::{checks, claims, distributed, one_cell};
 
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
 const RETURNED_BYTES_MAX: usize = 64 << 20;
@@ -92,6 +95,10 @@ struct Fragment {
     /// The numbers of its rows in the client's statement.
     rows: Vec<usize>,
     returned: Vec<Vec<u8>>,
+    /// How many it has inserted.
+    count: u64,
+    /// How often its row has met one of another cell.
+    meetings: u8,
 }
 
 impl Splitting {
@@ -201,7 +208,7 @@ impl Splitting {
                 }
             }
             (FromServer::CommandComplete, None) => {
-                self.inserted += message.count();
+                self.fragments[self.answered].count = message.count();
                 self.answered += 1;
             }
             _ => {}
@@ -232,14 +239,17 @@ impl Splitting {
             let reads = |fragment: &Fragment| names_last_value(&fragment.sql);
             if fragments.len() > 1 && keys::reads_and_draws(&self.verdict) && fragments.iter().any(reads) {
                 return turn.binding.refuse_statement(keys::reads_in_several_cells());
-            } else if self.verdict.session_effects.contains(&SessionEffect::Draws) {
+            } else if self.verdict.session_effects.contains(&SessionEffect::Draws) && !self.keeps_order() {
                 // `currval` is to find what the last row has drawn.
                 fragments.sort_by_key(|fragment| fragment.rows.last() == self.keys.len().checked_sub(1).as_ref());
             }
             (self.fragments, self.step) = (fragments, SplitStep::Divided);
         }
+        if upserts::of(self.route()).is_some() {
+            upserts::settle(self, turn)?;
+        }
         if let Some(fragment) = self.fragments.get(self.sent) {
-            self.begin_fragment(turn, fragment.shards)?;
+            self.begin_fragment(turn, fragment.shards, fragment.on_conflict(self.route()))?;
             let columns = if turn.exchange().is_in_query() && self.sent == 0 {
                 Columns::Shown
             } else {
@@ -249,12 +259,15 @@ impl Splitting {
             self.sent += 1;
             return Err(Stalled);
         }
-        if self.returned_bytes > RETURNED_BYTES_MAX {
+        if turn.distributed().claiming.is_due() {
+            return Err(turn.pause(Task::Claims));
+        } else if self.returned_bytes > RETURNED_BYTES_MAX {
             let problem = Problem::new("54000", "an INSERT into several cells has returned more than 64 MB");
             return turn
                 .binding
                 .refuse_statement(problem.hint("Return fewer columns, or insert fewer rows at once."));
         }
+        self.inserted = self.fragments.iter().map(|fragment| fragment.count).sum();
         // `ON CONFLICT` and triggers can leave rows out. Nothing says which, so the others of that cell may come too early.
         let numbered = |fragment: Fragment| {
             fragment
@@ -355,38 +368,60 @@ impl Splitting {
         turn.binding.drain()
     }
 
+    /// Of two rows with one value, `DO NOTHING` has to keep the first.
+    fn keeps_order(&self) -> bool {
+        upserts::of(self.route()) == Some(Upsert::Skips)
+    }
+
     /// The cell in use comes first. It also gets the rows without a key, and refuses them.
     fn divide(&self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
-        let (split, all) = (self.split(), self.shards());
-        let (rows, mut cells) = (split.rows(&self.sql), by_cells(turn, all));
+        let (rows, mut cells) = (self.split().rows(&self.sql), by_cells(turn, self.shards()));
         cells.resize(cells.len().max(1), ShardSet::EMPTY);
-        let redirects =
-            (self.route().redirects).among(Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults()));
-        let fragment = |(at, shards): (usize, ShardSet)| {
-            let has = |row: &usize| self.keys[*row].0.map_or(at == 0, |shard| shards.contains(shard));
-            let numbers = Vec::from_iter((0..self.keys.len()).filter(has));
-            let sql = match (&split.source, at) {
-                (RowSource::Values(_), _) => {
-                    let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
-                    rows.as_ref()?.only(&keyed, &self.ids)
-                }
-                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, 0) => split.with_ids(
-                    split.filtered(&self.sql, &(all - shards).bits(), true)?,
-                    &numbers,
-                    &self.ids,
-                )?,
-                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, _) => {
-                    split.with_ids(split.filtered(&self.sql, &shards.bits(), false)?, &numbers, &self.ids)?
-                }
-            };
-            Some(Fragment {
-                rows: numbers,
-                returned: Vec::new(),
-                shards,
-                sql: redirects.apply(&sql, &self.route().timed).sql,
-            })
+        let place = |row: usize| {
+            let shard = self.keys[row].0;
+            (shard.and_then(|shard| cells.iter().position(|shards| shards.contains(shard)))).unwrap_or(0)
         };
-        cells.into_iter().enumerate().map(fragment).collect()
+        let all = Vec::from_iter(0..self.keys.len());
+        let of_cell = |at| (Vec::from_iter(all.iter().copied().filter(|row| place(*row) == at)), at);
+        let parts = match self.keeps_order() {
+            true => {
+                Vec::from_iter((all.chunk_by(|a, b| place(*a) == place(*b))).map(|run| (run.to_vec(), place(run[0]))))
+            }
+            false => (0..cells.len()).map(of_cell).collect(),
+        };
+        let fragment =
+            |(numbers, at): (Vec<usize>, usize)| self.fragment(turn, rows.as_ref(), (numbers, cells[at]), at == 0);
+        parts.into_iter().map(fragment).collect()
+    }
+
+    /// The statement with these rows, which have these shards. The first cell takes all rows that no other takes.
+    fn fragment(
+        &self,
+        turn: &Turn<'_>,
+        rows: Option<&InsertRows<'_>>,
+        (numbers, shards): (Vec<usize>, ShardSet),
+        is_first: bool,
+    ) -> Option<Fragment> {
+        let (split, route) = (self.split(), self.route());
+        let sql = match &split.source {
+            RowSource::Values(_) => {
+                let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
+                rows?.only(&keyed, &self.ids)
+            }
+            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy => {
+                let bits = if is_first { self.shards() - shards } else { shards }.bits();
+                split.with_ids(split.filtered(&self.sql, &bits, is_first)?, &numbers, &self.ids)?
+            }
+        };
+        let allowed = Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults());
+        Some(Fragment {
+            sql: route.redirects.among(allowed).apply(&sql, &route.timed).sql,
+            rows: numbers,
+            returned: Vec::new(),
+            count: 0,
+            meetings: 0,
+            shards,
+        })
     }
 
     /// Lets a fragment go on only in its cell, which checks the route.
@@ -408,11 +443,12 @@ impl Splitting {
         }
     }
 
-    fn begin_fragment(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
+    fn begin_fragment(&self, turn: &mut Turn<'_>, shards: ShardSet, on_conflict: Option<OnConflict>) -> Sent {
         self.go_to(turn, shards)?;
         // It may wait for all answers and begin again, so the check is sent after it.
         effects::provide_for(&mut turn.binding, &self.verdict)?;
         self.enter(turn, shards)?;
+        claims::begin(turn, &self.verdict, on_conflict);
         synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
         distributed::note_statement(turn, &self.verdict);
         let (binding, is_draw) = (&mut turn.binding, |effect: &SessionEffect| {

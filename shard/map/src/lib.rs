@@ -17,7 +17,7 @@
 //! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
 //! [`Mover::recover`] alone ends or undoes a move. **Prepared branches come first**: a writer begins no move before it
 //! has ended the branches of transactions that it has inherited. **Ids never meet**: see [`IdWatch`].
-//! **No number is lent twice**, and **a tenant's ids ascend**: see [`Borrower`].
+//! **No number is lent twice**, and **a tenant's ids ascend**: see [`Borrower`]. **A value has one row**: see [`find_claimed`].
 //! `engine/sim/src/cells` shows that each promise of [`Host`] is needed.
 //!
 //! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.
@@ -25,6 +25,7 @@
 //! *Where to start.* [`Mover::send`].
 
 mod balance;
+mod claims;
 mod error;
 mod hash;
 mod host;
@@ -39,6 +40,7 @@ mod target;
 mod whole;
 
 pub use balance::{Layout, Planned, Usage};
+pub use claims::{Searching, Sighting, find_claimed};
 pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};

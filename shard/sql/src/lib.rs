@@ -19,6 +19,7 @@
 )]
 
 mod broadcast;
+mod claims;
 mod colocation;
 mod inserted;
 mod keys;
@@ -38,6 +39,7 @@ pub mod tree;
 mod upsert;
 
 pub use broadcast::Broadcast;
+pub use claims::{CheckedKey, CheckedKeys, Claims, Upsert};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use keys::{Key, Origin, Text, Value};
 pub use lexer::{Token, TokenKind, tokens};

@@ -78,10 +78,17 @@ impl Router<'_> {
             Node::InsertStmt(insert) => {
                 self.writes(insert.relation());
                 self.upserts(insert);
+                self.claims_inserted(insert);
             }
-            Node::UpdateStmt(update) => self.writes(update.relation()),
+            Node::UpdateStmt(update) => {
+                self.writes(update.relation());
+                self.claims_updated(update.relation(), update.target_list());
+            }
             Node::DeleteStmt(delete) => self.writes(delete.relation()),
-            Node::MergeStmt(merge) => self.writes(merge.relation()),
+            Node::MergeStmt(merge) => {
+                self.writes(merge.relation());
+                self.claims_merged(merge.relation());
+            }
             Node::FuncCall(call) => self.call(call),
             // `t.f` and `(value).f` can mean `f(t)`.
             Node::ColumnRef(column) => self.may_call(column.fields().iter().skip(1)),
@@ -177,6 +184,7 @@ impl Router<'_> {
             {
                 self.route.keys.push(key);
                 footprint.shards = Shards::None;
+                self.claims_by_code();
             }
         }
         match name {
@@ -209,6 +217,9 @@ impl Router<'_> {
         self.route.broadcast = self.route.broadcast.max(footprint.broadcast);
         if footprint.has_transition_table && self.route.indivisible.is_none() {
             self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
+        }
+        if footprint.shards != Shards::None {
+            self.claims_by_code();
         }
         match footprint.shards {
             Shards::None => {}

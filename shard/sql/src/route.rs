@@ -11,7 +11,7 @@ use crate::keys::Values;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
-use crate::{Broadcast, Key, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Value};
+use crate::{Broadcast, Claims, Key, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Upsert, Value};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -57,6 +57,10 @@ pub struct Route {
     pub redirects: Redirects,
     /// The tables that it writes, and whose defaults call such a function.
     pub timed: TimedTables,
+    /// The unique keys for whose new values the other cells have to search.
+    pub claims: Claims,
+    /// Its `ON CONFLICT`, if the row that this meets can lie in another cell.
+    pub upsert: Option<Upsert>,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -158,6 +162,10 @@ impl Route {
             }
         }
         router.place_broadcast();
+        // A block may write anything, and a schema change may make a key for the rows that are there.
+        if router.route.broadcast >= Broadcast::Block && router.tables.checked_keys.is_some() {
+            router.route.claims = Claims::All;
+        }
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
         // A schema change would store the other calls.
         let known = (Redirects::CLOCK.with(Redirects::DEFAULTS, true))

@@ -101,6 +101,7 @@ impl<'a> Router<'a> {
             Node::ExecuteStmt(_) => {
                 // Only the server knows the statement's text.
                 (self.has_names, self.route.seed.draws) = (true, true);
+                self.claims_by_code();
                 self.utility();
             }
             Node::TransactionStmt(transaction) => return self.transaction(transaction.kind),
@@ -195,6 +196,7 @@ impl<'a> Router<'a> {
             self.needs_main("a file of the server");
         }
         self.writes(copy.relation().filter(|_| copy.is_from));
+        self.claims_copied(copy);
         self.query(copy.where_clause());
         self.query(copy.query());
     }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, Seeds, Timed, TimedColumns};
+use crate::{Broadcast, CheckedKeys, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -65,6 +65,9 @@ pub struct Tables {
     /// The defaults that read the clock.
     #[serde(deserialize_with = "if_sent")]
     pub timed: Timed,
+    /// `None` from a node that checks no unique key in other cells.
+    #[serde(deserialize_with = "if_sent")]
+    pub checked_keys: Option<CheckedKeys>,
 }
 
 /// What a route needs to know of the sequences that cells share.

@@ -1,20 +1,22 @@
-//! `ON CONFLICT` on a key that each cell enforces by itself.
+//! `ON CONFLICT` on a key that each cell enforces by itself, as under a node of version 0.2.0.
 //!
-//! Such a key is accepted because its values are not given twice. An `INSERT` that gives them, and expects a conflict, says
+//! That accepts such a key because its values are not given twice. An `INSERT` that gives them, and expects a conflict, says
 //! otherwise.
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 
-use crate::inserted::column;
+use crate::claims::gives;
 use crate::statements::Router;
 use crate::tables::Resolved;
-use crate::tree::inserted_position;
 use crate::{Obstacle, UniqueKey};
 
 impl Router<'_> {
     pub(crate) fn upserts(&mut self, insert: &InsertStmt) {
-        let Some((relation, conflict)) = insert.relation().zip(insert.on_conflict_clause()) else {
+        let conflict = insert
+            .on_conflict_clause()
+            .filter(|_| self.tables.checked_keys.is_none());
+        let Some((relation, conflict)) = insert.relation().zip(conflict) else {
             return;
         };
         let Resolved::Sharded(table, _) = self.tables.meaning(relation) else {
@@ -37,16 +39,4 @@ impl Router<'_> {
             self.route.indivisible = Some(obstacle);
         }
     }
-}
-
-/// Whether some row may have a value for this column, which is the table's `at`th.
-fn gives(insert: &InsertStmt, name: &str, at: usize) -> bool {
-    let at = inserted_position(insert, name, Some(at));
-    let (Some(at), Node::SelectStmt(rows)) = (at, insert.select_stmt()) else {
-        return false;
-    };
-    column(rows, at).into_iter().any(|value| match value {
-        Some(value) => !matches!(value, Node::SetToDefault(_)),
-        None => rows.values_lists().is_empty(),
-    })
 }

@@ -16,7 +16,7 @@ const TABLES: &str = include_str!("ids.sql");
 const SHARD: &str =
     "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job}'::regclass[]) AS it";
 
-async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
+pub(super) async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
     let shard = cluster.value("b1", &format!("SELECT synapse.shard_of({org})")).await;
     has(&cluster.shard_move("b1", &shard.unwrap(), cell).await, "exit 0");
 }
@@ -26,22 +26,30 @@ async fn insert(client: &mut Raw, org: u32) -> u64 {
     client.value(&sql).await.parse().unwrap()
 }
 
-#[tokio::test]
-async fn three_cells_give_the_ids_and_the_time_of_one_server() {
+/// Organisation 1 is in `b`, 2 in `main` and 3 in `c`. The plain database has these tables too.
+pub(super) async fn three_cells(tables: &str, shard: &str) -> Cluster {
     let mut cluster = start_cells(&[Server::Own], &[Server::Eighteen], "failover-after = '1m'").await;
     cluster.add_to("c", "c1", Server::Own).await;
     cluster.until_mode("replicate").await;
-    cluster.sql_all("CREATE ROLE clerk; GRANT clerk TO app").await;
+    cluster
+        .sql_all("CREATE ROLE clerk ROLE app; CREATE ROLE synapse_trusted ROLE app")
+        .await;
+    let extensions = "DO $$ BEGIN EXECUTE format('GRANT CREATE ON DATABASE %I TO app', current_database()); END $$";
+    cluster.sql_all(extensions).await;
     cluster.add_cell("b1").await;
     cluster.add_cell("c1").await;
     cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
     let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
-    let tables = format!("{TABLES}; GRANT SELECT, INSERT ON note TO clerk");
-    twin.direct.value(&tables).await;
-    twin.pooled.value(&format!("{tables}; {SHARD}")).await;
+    twin.direct.value(tables).await;
+    twin.pooled.value(&format!("{tables}; {shard}")).await;
     move_org(&cluster, 1, "b").await;
     move_org(&cluster, 3, "c").await;
+    cluster
+}
 
+#[tokio::test]
+async fn three_cells_give_the_ids_and_the_time_of_one_server() {
+    let cluster = three_cells(&format!("{TABLES}; GRANT SELECT, INSERT ON note TO clerk"), SHARD).await;
     let mut wrong = transcript(&cluster, include_str!("ids.txt")).await;
     wrong.extend(transcript(&cluster, include_str!("clock.txt")).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -181,12 +189,11 @@ async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_k
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
 
     let code = "00000000-0000-0000-0000-000000000007";
-    client
-        .value(&format!("INSERT INTO orders VALUES (29999, 2, '{code}')"))
-        .await;
-    client
-        .value(&format!("INSERT INTO orders VALUES (-1, 1, '{code}')"))
-        .await;
+    // Only an endpoint has such keys checked.
+    for (node, row) in [("n1", "29999, 2"), ("b1", "-1, 1")] {
+        let insert = format!("INSERT INTO orders VALUES ({row}, '{code}')");
+        cluster.cell_client(node).await.value(&insert).await;
+    }
     let said = cluster.ctl("b1", &["cell", "verify"]).await;
     assert!(!said.contains("exit 0"), "{said}");
     has(&said, "orders (id) = (29999) is in the cells");

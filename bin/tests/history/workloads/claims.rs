@@ -37,7 +37,11 @@ impl Workload for Names {
     }
 
     fn tables(&self) -> String {
-        "CREATE TABLE names (id bigserial PRIMARY KEY, name bigint UNIQUE, owner bigint);".to_owned()
+        "CREATE TABLE names (id bigserial PRIMARY KEY, name bigint UNIQUE, owner bigint NOT NULL);".to_owned()
+    }
+
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('names', 'owner');"
     }
 
     fn clients(&self) -> &'static [Port] {
@@ -48,7 +52,10 @@ impl Workload for Names {
         Box::pin(async move {
             // About three calls want each name.
             let name = i64::try_from(self.0.borrow().len() / 3).unwrap() + client.random.random_range(0..2);
-            let sql = "INSERT INTO names (owner, name) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING RETURNING name";
+            let sql = match client.random.random_ratio(1, 3) {
+                true => "INSERT INTO names (owner, name) VALUES ($1, $2) RETURNING name",
+                false => "INSERT INTO names (owner, name) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING RETURNING name",
+            };
             let receipt = claim(client, sql, &[name]).await;
             self.0.borrow_mut().push(receipt);
         })

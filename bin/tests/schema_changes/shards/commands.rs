@@ -27,7 +27,7 @@ async fn the_plan_names_every_obstacle_and_the_largest_shard() {
     cluster
         .run(
             "n1",
-            &format!("{SHOP}; ALTER TABLE customers ADD UNIQUE (email); {ROWS}"),
+            &format!("{SHOP}; ALTER TABLE customers ADD UNIQUE (email) DEFERRABLE; {ROWS}"),
         )
         .await;
     has(&ctl(&cluster, "shard list", 0), "No sharded table has rows");

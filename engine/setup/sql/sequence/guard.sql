@@ -177,10 +177,10 @@ BEGIN
         UPDATE pg_trigger
            SET tgisinternal = true,
                tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R'
-                                WHEN tgfoid = ANY (v_guards) THEN 'O'
+                                WHEN tgfoid = ANY (v_guards) OR tgname ~ '^synapse_shard_key_' THEN 'O'
                                 ELSE tgenabled END
          WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
-           AND tgfoid = ANY (v_guards || 'synapse.fenced'::regproc);
+           AND (tgfoid = ANY (v_guards || 'synapse.fenced'::regproc) OR tgname ~ '^synapse_shard_key_');
         PERFORM synapse.note('guards', NULL);
         RETURN;
     END IF;
@@ -191,7 +191,8 @@ BEGIN
             UPDATE pg_trigger t SET tgisinternal = false
               FROM pg_class c
              WHERE c.oid = tgrelid
-               AND (tgfoid = ANY (v_guards) AND strpos(v_text, lower(relname)) > 0
+               AND ((tgfoid = ANY (v_guards) OR tgisinternal AND tgname ~ '^synapse_shard_key_')
+                    AND strpos(v_text, lower(relname)) > 0
                     OR tgfoid = 'synapse.fenced'::regproc)
             RETURNING t.oid)
         SELECT synapse.note('guards', array_agg(oid)::text) INTO v_text FROM shown;

@@ -79,6 +79,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
     TABLE synapse.draw_triggers
     UNION ALL
     TABLE synapse.clock_triggers
+    UNION ALL
+    TABLE synapse.key_triggers
 $view$); END $$;
 
 -- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
@@ -98,6 +100,8 @@ BEGIN
     PERFORM synapse.write_match(u)
        FROM synapse.unpaired u
       WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
+    PERFORM synapse.write_key(k) FROM synapse.checked_keys k
+      WHERE relkind = 'r' AND (p_changed IS NULL OR root = ANY (v_roots));
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
                FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^[!~]?synapse_shard_' AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
@@ -106,6 +110,9 @@ BEGIN
         IF t.name IS NULL THEN
             EXECUTE format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass);
             CONTINUE;
+        ELSIF starts_with(t.name, 'synapse_shard_key_') AND to_regproc('synapse.' || t.name) IS NULL THEN
+            -- The change of another table has taken a foreign key away.
+            PERFORM synapse.write_key(k) FROM synapse.checked_keys k WHERE (relation, name) = (t.relation, t.name);
         END IF;
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)',
                        t.name, t.moment, t.relation::regclass,
@@ -121,7 +128,7 @@ BEGIN
          WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass)
            AND refobjsubid <> 0;
     END LOOP;
-    PERFORM synapse.tie_to_foreign_keys();
+    PERFORM synapse.tie_to_foreign_keys(), synapse.tie_to_keys();
 END $$;
 
 -- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's
@@ -180,6 +187,16 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    -- The functions of keys.sql have the names of indexes, and of the functions in their expressions.
+    v_is_of_key boolean := CASE WHEN tg_tag ~ '^(CREATE INDEX|ALTER (INDEX|FUNCTION)|COMMENT)' THEN EXISTS (
+        SELECT FROM pg_event_trigger_ddl_commands() c, pg_index JOIN synapse.kinds ON relation = indrelid
+         WHERE (indisunique OR indisexclusion) AND key IS NOT NULL
+           AND (c.objid = indexrelid
+                OR EXISTS (SELECT FROM pg_depend d
+                            WHERE (d.classid, d.objid, refclassid, refobjid)
+                                  = ('pg_class'::regclass, indexrelid, c.classid, c.objid)
+                              AND c.classid <> d.classid))) ELSE false END;
 BEGIN
     IF pg_my_temp_schema() <> 0 THEN
         PERFORM synapse.refuse_hiding(), synapse.refuse_unseen_code();
@@ -190,17 +207,19 @@ BEGIN
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
     IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
+       AND NOT v_is_of_key
        OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
        OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.
     ELSIF synapse.ddl_way() = 'replicate' AND NOT synapse.has_turn() THEN
         RETURN;
-    ELSIF tg_tag !~ 'INDEX' THEN
+    ELSIF tg_tag !~ 'INDEX' OR v_is_of_key THEN
         PERFORM synapse.refuse_during_move()
           WHERE synapse.ddl_way() <> 'replay' AND EXISTS (TABLE synapse.new_tenant_tables);
         PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
-                    ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass) END);
+                    ARRAY(SELECT coalesce(indrelid, objid) FROM pg_event_trigger_ddl_commands()
+                            LEFT JOIN pg_index ON indexrelid = objid WHERE classid = 'pg_class'::regclass) END);
         -- Endpoints route by the names of tables and columns.
         PERFORM synapse.at_commit('announce_code');
         -- Other tables may count now.

@@ -1,8 +1,10 @@
 -- What keeps the schema from working in several cells. A transaction that leaves an obstacle does not commit.
 
--- Each cell enforces a key among its own rows. That suffices if equal values lie in one cell, or are not given twice.
+-- Each cell enforces a key among its own rows. That suffices if equal values lie in one cell. p_drawn also counts
+-- values that are not given twice as a rule.
 -- A key WITHOUT OVERLAPS repeats its id by design, and a foreign key that is NOT ENFORCED keeps no rows together.
-CREATE OR REPLACE FUNCTION synapse.holds_in_all_cells(p_index oid, p_key smallint) RETURNS boolean
+CREATE OR REPLACE FUNCTION synapse.holds_in_all_cells(p_index oid, p_key smallint, p_drawn boolean)
+RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 SET enable_nestloop = on SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$ BEGIN RETURN (
@@ -16,7 +18,7 @@ AS $$ BEGIN RETURN (
                             WHERE (conrelid, conindid) = (indrelid, p_index) AND oprname <> '='))
     SELECT EXISTS (SELECT FROM columns
                     WHERE attnum = p_key
-                       OR is_plain
+                       OR is_plain AND p_drawn
                           AND NOT EXISTS (SELECT FROM pg_constraint
                                            WHERE (conrelid, contype) = (attrelid, 'f') AND attnum = ANY (conkey))
                           AND (attidentity <> ''
@@ -28,6 +30,25 @@ AS $$ BEGIN RETURN (
                          AND conkey <@ ARRAY(SELECT attnum FROM columns)
                          AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false'
                          AND (SELECT kind FROM synapse.kinds WHERE relation = confrelid) = 'sharded'));
+END $$;
+
+DROP FUNCTION IF EXISTS synapse.holds_in_all_cells(oid, smallint);
+
+-- Whether a comment says that this index or its constraint need only hold in each cell.
+CREATE OR REPLACE FUNCTION synapse.is_per_cell(p_index oid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+SET enable_nestloop = on SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$
+DECLARE
+    v_index oid := coalesce(pg_partition_root(p_index), p_index);
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_description
+                    WHERE description ~ 'synapse: per cell'
+                      AND (objoid, classoid) IN (SELECT v_index, 'pg_class'::regclass::oid
+                                                 UNION ALL
+                                                 SELECT refobjid, refclassid FROM pg_depend
+                                                  WHERE (classid, objid, deptype) = ('pg_class'::regclass, v_index, 'i')
+                                                    AND refclassid = 'pg_constraint'::regclass));
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.has_key(p_table oid) RETURNS boolean
@@ -129,14 +150,20 @@ AS $$
         UNION
         SELECT root,
                format('%s (%s) would hold in each cell only', indexrelid::regclass,
-                      (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i)
-                         FROM generate_series(1, indnkeyatts) AS i)),
-               format('Make %I one of its equal columns, or accept that with --per-cell, or per_cell => true in SQL.',
-                      shard_key)
-          FROM k JOIN pg_index ON indrelid = relation JOIN pg_class x ON x.oid = indexrelid
+                      (SELECT string_agg(pg_get_indexdef(indexrelid, at, true), ', ' ORDER BY at)
+                         FROM generate_series(1, indnkeyatts) AS at)),
+               CASE WHEN indimmediate AND NOT indisexclusion
+                    THEN 'Create it without CONCURRENTLY, so that the rows of all cells can be compared.'
+                    ELSE format('It is deferrable, or an exclusion constraint. Make %I one of its equal columns, or '
+                                'accept that with --per-cell, or the comment ''synapse: per cell''.', shard_key) END
+          FROM k JOIN pg_index i ON indrelid = relation JOIN pg_class x ON x.oid = indexrelid
          WHERE CASE WHEN key_type IS NOT NULL AND NOT per_cell AND (indisunique OR indisexclusion)
                          AND indisvalid AND NOT x.relispartition
-                    THEN NOT synapse.holds_in_all_cells(indexrelid, key) END
+                         AND (indisexclusion OR NOT indimmediate
+                              OR synapse.noted('left', NULL) IS NOT NULL AND age(i.xmin) BETWEEN -1000000 AND 0
+                                 AND (SELECT bit_count(serves) < 256 FROM synapse.present_placement))
+                    THEN NOT synapse.holds_in_all_cells(indexrelid, key, true)
+                         AND NOT synapse.is_per_cell(indexrelid) END
         UNION
         SELECT conrelid::regclass, why, hint
           FROM pg_constraint

@@ -53,6 +53,12 @@ async fn work(world: &Rc<World>) -> Option<()> {
                 transaction.update(key()).await?;
             }
         }
+        6.. if world.runs(Workload::Claims) => {
+            transaction.claim(key()).await?;
+            if world.choose(3) == 0 {
+                transaction.update(key()).await?;
+            }
+        }
         _ => {
             for _ in 0..[1, 2, 2, 3][world.choose(4)] {
                 match world.choose(5) {

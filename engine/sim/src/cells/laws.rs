@@ -54,6 +54,9 @@ pub enum Law {
     /// Checked by each draw of the writer that serves the row.
     #[error("the ids of a shard ascend")]
     IdsAscend,
+    /// Checked in the end.
+    #[error("a value of a unique key has one row")]
+    OneRowForValue,
     /// Checked while a node of each cell stays away.
     #[error("a majority of each cell ends all parts, and writes all shards")]
     MajorityGoesOn,

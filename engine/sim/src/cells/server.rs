@@ -32,6 +32,8 @@ pub(super) enum Object {
     Stored(Id),
     /// A final commit has passed the gate. Nothing waits for it when the term is closed.
     Committing,
+    /// A row of `synapse.claimed`.
+    Claim(u64),
     /// An application's own.
     Advisory,
 }

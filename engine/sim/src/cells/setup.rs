@@ -143,6 +143,13 @@ pub enum Mutant {
     /// The row's cell goes on with the numbers that it had.
     GivenIdUnpassed,
 
+    /// A statement searches for its unique value before it has claimed that.
+    SearchedBeforeClaim,
+    /// A search does not wait for open claims.
+    ClaimNotAwaited,
+    /// It ends when it has asked the cells, whichever shards these have served.
+    MovedShardUnsearched,
+
     /// A cell is marked although it lacks its branch of a decided commit.
     MarkedWithoutPart,
     /// A writer waits until as many prepared branches have ended, whichever these are.

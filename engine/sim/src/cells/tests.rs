@@ -56,7 +56,7 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Rejected,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
-    let rare = [Event::Late, Event::VoidCarrier, Event::Deadlock];
+    let rare = [Event::Duplicate, Event::Late, Event::VoidCarrier, Event::Deadlock];
     assert!(rare.iter().all(|it| all.of(*it) > SEEDS / 50), "{all}");
     assert!(!all.starves_reads(), "{all}");
 }
@@ -166,6 +166,15 @@ fn each_promise_in_a_point_and_a_read_is_needed() {
         (Mutant::EmptyCellUnasked, Law::WholeOrNotAtAll),
         (Mutant::OrderUnproven, Law::InOrder),
         (Mutant::MarkedLate, Law::InOrder),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_search_for_unique_values_is_needed() {
+    find_each(&[
+        (Mutant::SearchedBeforeClaim, Law::OneRowForValue),
+        (Mutant::ClaimNotAwaited, Law::OneRowForValue),
+        (Mutant::MovedShardUnsearched, Law::OneRowForValue),
     ]);
 }
 

@@ -10,7 +10,7 @@ use super::clients::{admits_write, read_twice};
 use super::database::{ATTEMPTS_MAX, Commit, Database, Ddl, REFERENCE, Set, Writes, bit, ids, keys_of, shard_of};
 use super::server::{Mode, Object, Session};
 use super::world::{Attempt, World};
-use super::{Event, Law, Mutant};
+use super::{Event, Law, Mutant, claims};
 
 /// How often a statement that waits looks for a deadlock.
 const LOOK_EVERY: Duration = Duration::from_micros(300);
@@ -23,6 +23,8 @@ pub(super) struct Transaction {
     branches: Vec<Connection>,
     /// What clients had been told when it began.
     promised: [Set; REFERENCE + 1],
+    /// The value of the unique key that its rows get.
+    claimed: Option<u64>,
 }
 
 impl Transaction {
@@ -35,6 +37,7 @@ impl Transaction {
             },
             branches: Vec::new(),
             promised: *world.promised.borrow(),
+            claimed: None,
         }
     }
 
@@ -54,6 +57,23 @@ impl Transaction {
         let seen = self.snapshot(cell)?;
         self.check_promises(cell, key, &seen);
         self.join(cell)?.writes.rows[key] = Some(seen.rows[key]?);
+        Some(())
+    }
+
+    /// Gives a row a value of the unique key.
+    pub(super) async fn claim(&mut self, key: usize) -> Option<()> {
+        let (world, value) = (Rc::clone(&self.world), claims::wanted(&self.world));
+        self.update(key).await?;
+        let cell = self.branches.last()?.number;
+        let is_early = world.has(Mutant::SearchedBeforeClaim);
+        if is_early {
+            claims::check(&world, &*self.snapshot(cell)?, value).await?;
+        }
+        self.lock(cell, Object::Claim(value), Mode::Exclusive).await?;
+        if !is_early {
+            claims::check(&world, &*self.snapshot(cell)?, value).await?;
+        }
+        self.claimed = Some(value);
         Some(())
     }
 
@@ -113,6 +133,9 @@ impl Transaction {
         (number < ATTEMPTS_MAX && !writes.iter().all(Writes::is_empty)).then_some(())?;
         let (id, part, told) = (Id(number.try_into().ok()?), None, None);
         let follows = *world.promised.borrow();
+        if let Some(value) = self.claimed {
+            *world.claimants.borrow_mut().entry(value).or_default() |= bit(id);
+        }
         world.attempts.borrow_mut().push(Attempt {
             writes,
             part,

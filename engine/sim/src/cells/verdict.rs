@@ -118,6 +118,7 @@ pub(super) fn judge(world: &World) {
         world.require(Law::WholeOrNotAtAll, has & (lacks | void) == 0);
     }
     world.require(Law::ReadsAgreeAgain, read::agree_at_rest(world, &last));
+    super::claims::judge(world, committed);
     count(world, &tried, committed);
 }
 

@@ -36,6 +36,8 @@ pub(super) enum Workload {
     OwnPorts,
     /// Cells draw from one sequence, which `main` lends.
     Loans,
+    /// Clients want the same values of a unique key.
+    Claims,
 }
 
 /// A commit that an endpoint has begun. Its id is its place among them.
@@ -68,6 +70,8 @@ pub(super) struct World {
     pub(super) sequence: Shared<u32>,
     pub(super) looks: Shared<usize>,
     pub(super) drawn: RefCell<Drawn>,
+    /// For each value of the unique key: the attempts that have claimed it.
+    pub(super) claimants: RefCell<BTreeMap<u64, Set>>,
     numbers: Shared<u32>,
     counts: RefCell<Counts>,
     broken: RefCell<BTreeSet<Law>>,
@@ -114,8 +118,9 @@ impl World {
             (OwnPorts, 50),
         ];
         let chosen = shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0);
+        let by_seed = [(seed % 4 == 2, Workload::Loans), (seed % 7 == 5, Workload::Claims)];
         World {
-            workloads: chosen.chain((seed % 4 == 2).then_some(Workload::Loans)).collect(),
+            workloads: chosen.chain(by_seed.iter().filter(|it| it.0).map(|it| it.1)).collect(),
             storm: Storm::new(rng),
             setup,
             cells,
@@ -129,6 +134,7 @@ impl World {
             sequence: Shared::new(0),
             looks: Shared::new(0),
             drawn: RefCell::default(),
+            claimants: RefCell::default(),
             numbers: Shared::new(numbers.start),
             counts: RefCell::default(),
             broken: RefCell::default(),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Sources, Use};
 use synapse_shard_sql::{
-    Argument, Distribution, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Tables, UniqueKey,
+    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Tables,
+    UniqueKey,
 };
 use tokio_postgres::{Client, Row};
 
@@ -20,6 +21,7 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
     UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
     UNION ALL SELECT concat(d.xmin, a.xmin) FROM pg_attrdef d JOIN pg_attribute a ON attrelid = adrelid AND attnum > 0 \
                WHERE d.adbin::text ~ ':funcid (1299|2647) |SQLVALUEFUNCTION' AND EXISTS (SELECT FROM synapse.kinds) \
+    UNION ALL SELECT tgname FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_key_') \
     UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
@@ -60,6 +62,19 @@ const TIMED: &str = r"
              WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relhasrules
              GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed) AND bool_and(attacl::text !~ '=[^/]*a' IS NOT FALSE)) AS timed
       JOIN pg_namespace n ON n.oid = relnamespace AND nspname <> 'synapse' GROUP BY 1, 3, 4";
+/// A trigger in PL/pgSQL is believed if its source gives none of the key's columns a value.
+const CHECKED_KEYS: &str = r"
+    SELECT relname::text, columns::text[], a.attname::text,
+           (SELECT count(*) FROM pg_attribute b WHERE attrelid = root AND b.attnum BETWEEN 1 AND drawn - 1 AND NOT attisdropped),
+           EXISTS (SELECT FROM pg_attribute WHERE attrelid = relation AND attname = ANY (columns) AND attgenerated <> '')
+           OR EXISTS (SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_language l ON l.oid = prolang
+                       WHERE tgrelid = ANY (relation || ARRAY(SELECT relid::oid FROM pg_partition_tree(relation)))
+                         AND tgtype & 3 = 3 AND NOT tgisinternal
+                         AND (lanname <> 'plpgsql' AND proname <> 'moddatetime'
+                              OR prosrc ~* '\minto\s+(strict\s+)?new\M|\mnew\s*:?=|\mreturn\s+(?!(new|old|null)\s*;)\S'
+                              OR EXISTS (SELECT FROM regexp_matches(prosrc, '(?:;|\mbegin|\mthen|\melse|\mloop|\n)\s*new\W{1,3}(\w+)\W?\s*:?=', 'gi') m
+                                          WHERE lower(m[1]) IN (SELECT lower(it) FROM unnest(columns) AS it))))
+      FROM synapse.checked_keys JOIN pg_class c ON c.oid = relation LEFT JOIN pg_attribute a ON (attrelid, attnum) = (root, drawn)";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
     WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";
@@ -88,6 +103,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
     tables.loans = loans(session).await?;
+    tables.checked_keys = Some(checked_keys(session).await?);
     for row in session.query(TIMED, &[]).await? {
         let (names, defaults): (Vec<String>, Vec<Option<String>>) = (row.try_get(2)?, row.try_get(3)?);
         let form = (row.try_get(1)?, Arc::new(names.into_iter().zip(defaults).collect()));
@@ -132,6 +148,19 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
         Ok(tables)
     })
     .await?
+}
+
+async fn checked_keys(session: &Client) -> Result<CheckedKeys, Error> {
+    let mut all = CheckedKeys::new();
+    for row in session.query(CHECKED_KEYS, &[]).await? {
+        let position = usize::try_from(row.try_get::<_, i64>(3)?).unwrap_or_default();
+        all.entry(row.try_get(0)?).or_default().push(CheckedKey {
+            columns: row.try_get(1)?,
+            drawn: row.try_get::<_, Option<String>>(2)?.map(|name| (name, position)),
+            is_computed: row.try_get(4)?,
+        });
+    }
+    Ok(all)
 }
 
 async fn loans(session: &Client) -> Result<Option<Loans>, Error> {

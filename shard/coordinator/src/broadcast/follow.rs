@@ -76,6 +76,7 @@ async fn batch(branches: &mut Branches<'_, impl Cells>, batch: &str, cells: &[Ce
     for cell in followers.iter().copied().chain([CellName::MAIN]) {
         branches.distributed().writes_in(cell);
     }
+    branches.distributed().claiming.followed(&followers);
     let mut sum = [0; 32];
     sum.copy_from_slice(digest(&SHA256, batch.as_bytes()).as_ref());
     branches.ledger.batches.push(sum);

@@ -23,7 +23,7 @@ const HOLDS_LOCK: &str = "SELECT CASE WHEN pg_catalog.pg_current_xact_id_if_assi
     THEN pg_catalog.pg_current_xact_id() END";
 
 /// The first row of what a branch is asked when it begins.
-const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
+pub(crate) const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
     pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('transaction_read_only'), \
     extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval), \
     pg_catalog.current_setting('default_transaction_read_only')";

@@ -27,7 +27,7 @@ const SHOWS_NEW: &str = "SELECT synapse.shows_new_commit()";
 const MISSES: &str = "SELECT synapse.misses_commit()";
 
 /// What each cell is believed to serve, and whether it holds more.
-pub(super) type Believed = BTreeMap<CellName, (ShardSet, Strays)>;
+pub(crate) type Believed = BTreeMap<CellName, (ShardSet, Strays)>;
 
 /// Which cells run each piece of a statement.
 pub(super) struct Assignment {
@@ -95,7 +95,7 @@ pub(super) fn snapshot(cell: CellName, text: &[u8]) -> Option<Snapshot> {
     })
 }
 
-pub(super) fn believe_map(branches: &mut Branches<'_, impl Cells>) -> Believed {
+pub(crate) fn believe_map(branches: &mut Branches<'_, impl Cells>) -> Believed {
     branches.cells.follow_map();
     let all = branches.state().map.iter().flat_map(|map| map.placements());
     let asked = all.filter(|placement| placement.serves != ShardSet::EMPTY || placement.cell.is_main());
@@ -105,7 +105,7 @@ pub(super) fn believe_map(branches: &mut Branches<'_, impl Cells>) -> Believed {
 }
 
 /// The cells that are believed to serve any of these shards.
-fn serving(believed: &Believed, shards: ShardSet) -> Vec<CellName> {
+pub(crate) fn serving(believed: &Believed, shards: ShardSet) -> Vec<CellName> {
     let serving = believed
         .iter()
         .filter(|(_, (serves, _))| *serves & shards != ShardSet::EMPTY);

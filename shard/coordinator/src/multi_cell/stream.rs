@@ -13,6 +13,7 @@ use synapse_shard_relay::{InternalExchange, Keep, Results, Room, internal};
 
 use crate::branches::Branches;
 use crate::branches::ask::{Cancel, Failure, Until};
+use crate::claims;
 use crate::multi_cell::run::{Run, refused};
 use crate::multi_cell::snapshots::Assignment;
 use crate::multi_cell::write::Unproven;
@@ -143,6 +144,7 @@ pub(super) async fn rows(
 ) -> Result<Answered, Failure> {
     if stream.ending == Ending::Write && !stream.cells.is_empty() {
         Box::pin(write::write(branches, stream)).await?;
+        Box::pin(claims::check(branches)).await?;
     }
     let (wanted, mut count) = (
         limit

@@ -18,6 +18,7 @@ use synapse_shard_relay::{Bound, InternalExchange, Problem, Relay, Room, interna
 
 use crate::branches::Branches;
 use crate::branches::ask::{Failure, all_or_worst};
+use crate::claims;
 use crate::multi_cell::run::{Touch, messages, note_piece, rows_of_each};
 use crate::multi_cell::snapshots::{MARK, SNAPSHOT, snapshot};
 use crate::multi_cell::stream::{Number, Stream};
@@ -69,6 +70,15 @@ impl Unproven {
 
 /// No row is shown before all cells have succeeded.
 pub(super) async fn write(branches: &mut Branches<'_, impl Cells>, stream: &mut Stream) -> Result<(), Failure> {
+    let mut claiming = BTreeSet::new();
+    for cell in stream.cells.clone() {
+        if let Some(sql) = claims::setting(&mut branches.turn_in(cell)?, &stream.verdict) {
+            branches.put(cell, &Bound::of(sql, &[]))?;
+            claiming.insert(cell);
+        }
+    }
+    // Its command tag must not count as that of the write.
+    rows_of_each(branches, &claiming).await?;
     let mut tries = 0;
     while let Some(mut unproven) = stream.unproven.take() {
         let began = branches.host.now();

@@ -12,6 +12,7 @@ use synapse_shard_relay::{Flow, InternalExchange, Sent, Stalled};
 use crate::answers::{WRONG_CELL, refused_row};
 use crate::branches::Branches;
 use crate::branches::ask::{Cancel, Failure, Until, all_or_worst, refusal};
+use crate::claims;
 use crate::coordinator::Task;
 use crate::dispatcher::Turn;
 use crate::distributed::sync;
@@ -62,8 +63,12 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
     let (cells, split, mut entered) = (by_cells(turn, ShardSet::ALL), splitting.split(), Vec::new());
     for &shards in &cells {
         match cell_of(turn, shards) {
-            Some(cell) if sync::has_entered(turn, cell, shards) => entered.push((cell, shards)),
-            Some(_) | None => return splitting.begin_fragment(turn, shards).and(Err(Stalled)),
+            Some(cell)
+                if sync::has_entered(turn, cell, shards) && !claims::lacks_setting(turn, cell, &splitting.verdict) =>
+            {
+                entered.push((cell, shards))
+            }
+            Some(_) | None => return splitting.begin_fragment(turn, shards, None).and(Err(Stalled)),
         }
     }
     if entered[0].0 != turn.cell() {
@@ -80,7 +85,7 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
     for (cell, _) in &others {
         turn.distributed().writes_in(*cell);
     }
-    splitting.begin_fragment(turn, cells[0])?;
+    splitting.begin_fragment(turn, cells[0], None)?;
     turn.state.progress.copying = Some(Box::new(Copying {
         own,
         shards: entered,
@@ -124,7 +129,10 @@ pub(crate) fn takes_tag(turn: &mut Turn<'_>, tag: Response<'_>) -> bool {
         return false;
     };
     let tag = format!("COPY {}\0", copying.rows + tag.count()).into_bytes();
-    match copying.is_query && turn.exchange().is_implicit {
+    if turn.distributed().claiming.is_due() {
+        turn.state.progress.framing.await_tag();
+    }
+    match copying.is_query && turn.exchange().is_implicit || turn.distributed().claiming.is_due() {
         true => turn.exchange().owed = Some(tag),
         false => turn.binding.relay.show(FromServer::CommandComplete, &tag),
     }

@@ -1,0 +1,222 @@
+//! A statement that has given a value to a unique key without the shard key ends when the other cells have searched for it
+//! (decision 40). `engine/setup/sql/shard/claims.sql` is the servers' side.
+
+mod search;
+
+use std::collections::BTreeSet;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::{Effect, Verdict};
+use synapse_shard_map::{Shard, ShardSet, find_claimed};
+use synapse_shard_relay::{Bound, Keep, Problem, Status};
+use synapse_shard_router::Schema;
+use synapse_shard_sql::Claims;
+
+use crate::branches::Branches;
+use crate::branches::ask::{Failure, refusal};
+use crate::broadcast;
+use crate::claims::search::Search;
+use crate::dispatcher::Turn;
+use crate::distributed::sync;
+use crate::port::{Cells, Connection, Node, YIELDED};
+
+const TAKE: &str = "SELECT * FROM synapse.take_claims()";
+const SAVE: &str = "SAVEPOINT synapse_upsert";
+const UNDO: &str = "ROLLBACK TO synapse_upsert";
+const RELEASE: &str = "RELEASE synapse_upsert";
+/// The server's log shows the text in the error.
+const FAIL: &str =
+    "SELECT 'gives way to a transaction in another cell, which has the same unique value'::pg_catalog.int4";
+
+/// The claims of a transaction.
+#[derive(Debug, Default)]
+pub(crate) struct Claiming {
+    /// The cells whose servers note claims now.
+    due: BTreeSet<CellName>,
+    /// The cells that have run a text with several statements. A rollback to a savepoint within it brings its claims back.
+    of_texts: BTreeSet<CellName>,
+    on_conflict: OnConflict,
+}
+
+/// What becomes of an `INSERT` whose value another cell has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OnConflict {
+    /// It gets `23505`.
+    #[default]
+    Fails,
+    /// It has an `ON CONFLICT`, and no way to run there.
+    IsRefused,
+    /// It runs in a savepoint, and [`split`](crate::split) has it run again.
+    IsUndone,
+}
+
+/// What has become of such a statement in a savepoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Upserted {
+    Stands,
+    /// It is undone, and this shard has one of its values.
+    Meets(Shard),
+    /// It is undone, and has waited for a transaction that has left no row.
+    GaveWay,
+}
+
+impl Claiming {
+    pub(crate) fn is_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// These cells have followed a schema change, which may have made a key.
+    pub(crate) fn followed(&mut self, cells: &BTreeSet<CellName>) {
+        if self.is_due() {
+            self.due.extend(cells);
+        }
+    }
+
+    /// A statement has failed, or the client has rolled back to a savepoint.
+    pub(crate) fn undone(&mut self) {
+        self.due.clone_from(&self.of_texts);
+    }
+}
+
+/// The statement by which a server notes the claims of the next one.
+fn wanted(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
+    let route = verdict.route.as_ref()?;
+    match route.claims {
+        Claims::None => None,
+        _ if !matches!(verdict.effect, Effect::Write | Effect::Utility) || route.each_cell => None,
+        _ if turn.has_failed() || turn.binding.backend.is_reader() => None,
+        Claims::IfKeysAreNew if turn.distributed().broadcasting.schema() == Schema::Known => None,
+        Claims::Given => Some("SET LOCAL synapse.ddl_claims = 'given'"),
+        Claims::IfKeysAreNew | Claims::All => Some("SET LOCAL synapse.ddl_claims = 'all'"),
+    }
+}
+
+pub(crate) fn lacks_setting(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdict) -> bool {
+    wanted(turn, verdict).is_some() && !turn.distributed().claiming.due.contains(&cell)
+}
+
+/// What the server of this cell has to run before a statement, unless it has. [`check`] has to follow that statement.
+pub(crate) fn setting(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
+    let (sql, route) = wanted(turn, verdict).zip(verdict.route.as_ref())?;
+    let (cell, claiming) = (turn.cell(), &mut turn.distributed().claiming);
+    claiming.of_texts.extend((!route.is_lone).then_some(cell));
+    claiming.on_conflict = route.upsert.map_or(OnConflict::Fails, |_| OnConflict::IsRefused);
+    claiming.due.insert(cell).then_some(sql)
+}
+
+/// A statement is about to be sent to the branch in use. Returns whether its command tag has to wait for [`check`].
+pub(crate) fn begin(turn: &mut Turn<'_>, verdict: &Verdict, on_conflict: Option<OnConflict>) -> bool {
+    let Some(sql) = setting(turn, verdict) else {
+        return false;
+    };
+    // Only the coordinator may commit it.
+    if turn.exchange().block == Status::Idle {
+        broadcast::open_block(turn);
+    }
+    if let Some(on_conflict) = on_conflict {
+        turn.distributed().claiming.on_conflict = on_conflict;
+    }
+    if on_conflict == Some(OnConflict::IsUndone) {
+        turn.binding.run(SAVE);
+    }
+    turn.binding.run(sql);
+    true
+}
+
+/// [`Task::Claims`](crate::coordinator::Task::Claims).
+pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    let (here, was_alone) = (
+        branches.connections.active_cell(),
+        branches.state().first_branch().is_none(),
+    );
+    branches.park();
+    let outcome = match branches.distributed().claiming.on_conflict {
+        OnConflict::Fails | OnConflict::IsRefused => check(branches).await,
+        OnConflict::IsUndone => check_upsert(branches, here).await,
+    };
+    let refusal = refusal(outcome)?;
+    branches.connections.activate(here);
+    branches.resume();
+    if was_alone {
+        sync::stay_alone(&mut branches.turn());
+    }
+    broadcast::go_on(&mut branches.turn(), refusal);
+    Ok(())
+}
+
+/// Has the other cells search for all claims of the last statement. The transaction is parked.
+pub(crate) async fn check(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    while let Some(cell) = branches.distributed().claiming.due.pop_first() {
+        match search_for(branches, cell).await? {
+            Upserted::Stands => {}
+            Upserted::Meets(_) => {
+                let what = "ON CONFLICT meets a row of another cell, and the endpoint cannot take this statement there";
+                let hint = "Send a lone INSERT ... VALUES without subqueries.";
+                return Err(Failure::Refused(Problem::new("0A000", what).hint(hint)));
+            }
+            Upserted::GaveWay if branches.can_release() => return Err(branches.release_for_retry().await),
+            Upserted::GaveWay => {
+                let what =
+                    "could not serialize access, because a transaction in another cell has had the same unique value";
+                return Err(Failure::Refused(Problem::new("40001", what).hint("Run it again.")));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_upsert(branches: &mut Branches<'_, impl Cells>, cell: CellName) -> Result<(), Failure> {
+    branches.distributed().claiming.due.remove(&cell);
+    let upserted = search_for(branches, cell).await?;
+    if upserted != Upserted::Stands {
+        branches.put(cell, &Bound::of(UNDO, &[]))?;
+    }
+    branches.put(cell, &Bound::of(RELEASE, &[]))?;
+    branches.answer(cell, Keep::Nothing).await?;
+    branches.state().progress.upserted = Some(upserted);
+    Ok(())
+}
+
+/// Takes the claims of one cell, batch by batch.
+async fn search_for(branches: &mut Branches<'_, impl Cells>, cell: CellName) -> Result<Upserted, Failure> {
+    let on_conflict = branches.distributed().claiming.on_conflict;
+    // A server of version 0.2.0 has noted none.
+    let mut has_more = branches.connections.get(cell)?.node().proves_order();
+    while has_more {
+        branches.put(cell, &Bound::of(TAKE, &[]))?;
+        let taken = branches.answer(cell, Keep::Values).await?.rows.pop();
+        let Some([Some(batch), Some(own), Some(more)]) = taken.as_deref() else {
+            break;
+        };
+        let own = ShardSet::of_bits(own);
+        let mut search = Search::new(branches, batch, on_conflict);
+        let found = match find_claimed(&mut search, own).await {
+            Err(Failure::Refused(problem)) if problem.code == YIELDED => {
+                give_way(search.branches, cell, on_conflict).await?;
+                search.yields = false;
+                let found = find_claimed(&mut search, own).await?;
+                return Ok(found.map_or(Upserted::GaveWay, Upserted::Meets));
+            }
+            found => found?,
+        };
+        if let Some(shard) = found {
+            return Ok(Upserted::Meets(shard));
+        }
+        has_more = more == "t";
+    }
+    Ok(Upserted::Stands)
+}
+
+/// Two statements wait for each other's claims. This one drops its own, so that the other one comes first.
+async fn give_way(
+    branches: &mut Branches<'_, impl Cells>,
+    cell: CellName,
+    on_conflict: OnConflict,
+) -> Result<(), Failure> {
+    let is_saved = on_conflict == OnConflict::IsUndone;
+    branches.put(cell, &Bound::of(if is_saved { UNDO } else { FAIL }, &[]))?;
+    match branches.answer(cell, Keep::Nothing).await {
+        Err(Failure::Refused(_)) if !is_saved => Ok(()),
+        answer => answer.map(drop),
+    }
+}

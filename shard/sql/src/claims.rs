@@ -1,0 +1,135 @@
+//! Whether a statement may give a value to a unique key that lacks the shard key. The other cells then have to search for it.
+
+use std::collections::HashMap;
+
+use pg_raw_parse::Node;
+use pg_raw_parse::list::CastNodeList;
+use pg_raw_parse::nodes::{CopyStmt, InsertStmt, RangeVar, ResTarget};
+use pg_raw_parse::raw::OnConflictAction;
+use serde::{Deserialize, Serialize};
+
+use crate::inserted::column;
+use crate::statements::Router;
+use crate::tables::Resolved;
+use crate::tree::{function_name, inserted_position};
+
+/// No two calls of these give the same value.
+const DRAWING: [&str; 5] = ["nextval", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
+
+/// Such keys, by the bare names of their tables.
+pub type CheckedKeys = HashMap<String, Vec<CheckedKey>>;
+
+/// A unique index that is checked in all cells.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckedKey {
+    /// The columns that it reads.
+    pub columns: Vec<String>,
+    /// One whose default is never the same, with its place in an `INSERT` that names no columns, from 0.
+    pub drawn: Option<(String, usize)>,
+    /// Whether a trigger or a generated column may give it a value that the statement does not show.
+    pub is_computed: bool,
+}
+
+/// Which keys a text has to claim. Each includes the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Claims {
+    /// None.
+    #[default]
+    None,
+    /// The text writes sharded rows, so it may meet a key that its own transaction has made.
+    IfKeysAreNew,
+    /// Those that no server draws.
+    Given,
+    /// All.
+    All,
+}
+
+/// What an `ON CONFLICT` does that may be about such a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Upsert {
+    /// `DO NOTHING`.
+    Skips,
+    /// `DO UPDATE`.
+    Updates,
+}
+
+impl<'a> Router<'a> {
+    /// `sets` says of a key whether the statement gives it a value. It gets the column that a server would draw.
+    fn claims(&mut self, relation: Option<&RangeVar>, sets: impl Fn(&CheckedKey) -> bool) -> bool {
+        let (Some(all), Some(relation)) = (&self.tables.checked_keys, relation) else {
+            return false;
+        };
+        let keys = all.get(relation.relname().unwrap_or_default()).into_iter().flatten();
+        let of_key = |key: &CheckedKey| {
+            if key.drawn.is_some() {
+                Claims::All
+            } else {
+                Claims::Given
+            }
+        };
+        let most = keys.filter(|key| key.is_computed || sets(key)).map(of_key).max();
+        let is_sharded = matches!(self.tables.meaning(relation), Resolved::Sharded(..) | Resolved::Several);
+        let otherwise = if is_sharded { Claims::IfKeysAreNew } else { Claims::None };
+        self.route.claims = self.route.claims.max(most.unwrap_or(otherwise));
+        most.is_some()
+    }
+
+    pub(crate) fn claims_inserted(&mut self, insert: &InsertStmt) {
+        let sets = |key: &CheckedKey| key.drawn.as_ref().is_none_or(|(name, at)| gives(insert, name, *at));
+        let (claims, Some(conflict)) = (self.claims(insert.relation(), sets), insert.on_conflict_clause()) else {
+            return;
+        };
+        self.claims_updated(insert.relation(), conflict.target_list());
+        let table = insert.relation().map(|relation| self.tables.meaning(relation));
+        let is_shard_key = |column: Node<'_>| match (column, table) {
+            (Node::IndexElem(element), Some(Resolved::Sharded(table, _))) => element.name() == Some(&table.key),
+            _ => false,
+        };
+        if claims
+            && !conflict
+                .infer()
+                .is_some_and(|it| it.index_elems().iter().any(is_shard_key))
+        {
+            let updates = conflict.action == OnConflictAction::ONCONFLICT_UPDATE;
+            self.route.upsert = Some(if updates { Upsert::Updates } else { Upsert::Skips });
+        }
+    }
+
+    pub(crate) fn claims_updated(&mut self, relation: Option<&RangeVar>, set: &CastNodeList<ResTarget>) {
+        let is_set = |name: &String| set.iter().any(|target| target.name() == Some(name));
+        self.claims(relation, |key| key.columns.iter().any(is_set));
+    }
+
+    pub(crate) fn claims_copied(&mut self, copy: &CopyStmt) {
+        let has = |name: &str| copy.attlist().is_empty() || copy.attlist().iter().any(|it| it.as_str() == Some(name));
+        let relation = copy.relation().filter(|_| copy.is_from);
+        self.claims(relation, |key| key.drawn.as_ref().is_none_or(|(name, _)| has(name)));
+    }
+
+    pub(crate) fn claims_merged(&mut self, relation: Option<&RangeVar>) {
+        self.claims(relation, |_| true);
+    }
+
+    /// Code may write any sharded table. It is believed to leave ids to the server.
+    pub(crate) fn claims_by_code(&mut self) {
+        if let Some(all) = &self.tables.checked_keys {
+            let has_given = all.values().flatten().any(|key| key.drawn.is_none());
+            let claims = if has_given { Claims::Given } else { Claims::IfKeysAreNew };
+            self.route.claims = self.route.claims.max(claims);
+        }
+    }
+}
+
+/// Whether some row may have a value of the client's for this column, which is the table's `at`th.
+pub(crate) fn gives(insert: &InsertStmt, name: &str, at: usize) -> bool {
+    let at = inserted_position(insert, name, Some(at));
+    let (Some(at), Node::SelectStmt(rows)) = (at, insert.select_stmt()) else {
+        return false;
+    };
+    column(rows, at).into_iter().any(|value| match value {
+        Some(Node::SetToDefault(_)) => false,
+        Some(Node::FuncCall(call)) => !DRAWING.contains(&function_name(call)),
+        Some(_) => true,
+        None => rows.values_lists().is_empty() || !insert.cols().is_empty(),
+    })
+}
