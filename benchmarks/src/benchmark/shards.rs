@@ -103,6 +103,7 @@ impl<'a> Bench<'a> {
             Case::Transfer => transfers::alone(self, outcome).await,
             Case::Beside => transfers::beside_reads(self, outcome).await,
             Case::Deadlock => deadlocks::measure(self, outcome).await,
+            Case::Unique => load::unique_keys(self, outcome).await,
             Case::Drawn => load::drawn_keys(self, outcome).await,
             Case::Copy => load::copy(self, outcome).await,
             Case::Bytes => load::bytes(self, outcome).await,

@@ -21,6 +21,7 @@ mod queries;
 mod references;
 mod rights;
 mod routes;
+mod rows;
 mod shop;
 mod short;
 mod statements;

@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 23] = [
+const SHARDS: [&str; 24] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -79,6 +79,7 @@ const SHARDS: [&str; 23] = [
     include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/claims.sql"),
     include_str!("../sql/shard/keys.sql"),
+    include_str!("../sql/shard/lookups.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),

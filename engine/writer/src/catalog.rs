@@ -1,6 +1,7 @@
 //! Reads what endpoints need to know of functions, views and types.
 
 pub(crate) mod announce;
+mod locators;
 mod reach;
 mod routes;
 pub(crate) mod versions;

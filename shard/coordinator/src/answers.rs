@@ -10,7 +10,7 @@ use crate::coordinator::Task;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::routing::{Misroute, shards_have_moved};
 use crate::split::copy;
-use crate::{broadcast, commit};
+use crate::{broadcast, commit, locate};
 
 /// The SQLSTATE of `synapse.enter` and of the guard.
 pub(crate) const WRONG_CELL: &[u8] = b"57P99";
@@ -30,13 +30,23 @@ pub(crate) fn takes_error(turn: &mut Turn<'_>, error: Response<'_>) -> bool {
             return true;
         };
         Some(problem)
+    } else if error.field(Field::Code) == locate::MISSED {
+        let Some(problem) = locate::missed(turn) else {
+            return true;
+        };
+        Some(problem)
     } else if repeats_after_prepared(turn, error) {
         return true;
     } else {
         None
     };
     let (cell, progress) = (turn.cell(), &mut turn.state.progress);
-    (progress.splitting, progress.multi_cell, progress.copying) = (None, None, None);
+    (
+        progress.splitting,
+        progress.multi_cell,
+        progress.copying,
+        progress.locating,
+    ) = Default::default();
     if let Some(distributed) = turn.state.distributed() {
         distributed.failed(cell);
     }

@@ -10,6 +10,7 @@ use synapse_shard_relay::{Guard, Problem};
 use synapse_shard_sql::{Broadcast, Crossing, Route};
 
 use crate::dispatcher::{Server, Turn};
+use crate::locate::RowCheck;
 use crate::routing::Isolation;
 
 /// What a cell has to check for a statement.
@@ -18,6 +19,8 @@ pub(crate) struct Check {
     pub(crate) shards: ShardSet,
     /// What the statement may change in all cells.
     pub(crate) broadcast: Broadcast,
+    /// For a statement that has come to these shards by its rows.
+    pub(crate) rows: Option<Box<RowCheck>>,
 }
 
 impl Check {
@@ -26,6 +29,7 @@ impl Check {
             route,
             shards,
             broadcast: Broadcast::None,
+            rows: None,
         }
     }
 }
@@ -98,14 +102,30 @@ fn prepared_texts(duty: Duty) -> [String; 2] {
     ]
 }
 
+/// What the cell has to run around a statement.
+pub(crate) fn guard<'a>(turn: &mut Turn<'_>, check: &'a Check, before: Before) -> Option<Guard<'a>> {
+    let Some(rows) = &check.rows else {
+        return guard_of_route(turn, check, before);
+    };
+    if let Some(guard) = guard_of_route(turn, check, Before::Statement) {
+        turn.binding.run_guard(&guard);
+    }
+    if rows.is_before {
+        turn.binding.run_bound(&rows.guard);
+    }
+    let behind = rows.is_behind.then_some(&rows.guard);
+    Some(Guard::Sent { behind })
+}
+
 /// The statement that the cell has to run first. `main` runs it once for a shard. Any other cell runs it each time, because it also
 /// waits there for the prepared branches of commits that `main` shows already.
-pub(crate) fn guard<'a>(
+fn guard_of_route<'a>(
     turn: &mut Turn<'_>,
     Check {
         route,
         shards,
         broadcast,
+        ..
     }: &'a Check,
     before: Before,
 ) -> Option<Guard<'a>> {

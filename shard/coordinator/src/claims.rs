@@ -98,9 +98,14 @@ pub(crate) fn lacks_setting(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdi
 /// What the server of this cell has to run before a statement, unless it has. [`check`] has to follow that statement.
 pub(crate) fn setting(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
     let (sql, route) = wanted(turn, verdict).zip(verdict.route.as_ref())?;
+    let is_upsert = route.upsert.is_some() || route.by_name.executes && turn.state.has_prepared_upsert;
     let (cell, claiming) = (turn.cell(), &mut turn.distributed().claiming);
     claiming.of_texts.extend((!route.is_lone).then_some(cell));
-    claiming.on_conflict = route.upsert.map_or(OnConflict::Fails, |_| OnConflict::IsRefused);
+    claiming.on_conflict = if is_upsert {
+        OnConflict::IsRefused
+    } else {
+        OnConflict::Fails
+    };
     claiming.due.insert(cell).then_some(sql)
 }
 

@@ -10,11 +10,12 @@ use crate::branches::ask::Failure;
 use crate::branches::join::Reserved;
 use crate::branches::{Branches, Connections, Ledger};
 use crate::each_cell::Maintenance;
+use crate::locate::wanted::Wanted;
 use crate::multi_cell::retries::SnapshotRetries;
 use crate::multi_cell::{Query, run};
 use crate::port::{Cells, Host};
 use crate::split::copy;
-use crate::{broadcast, claims, commit, constraints, each_cell, one_cell};
+use crate::{broadcast, claims, commit, constraints, each_cell, locate, one_cell};
 
 /// Work on a transaction's connections. The client's message stays where it is meanwhile, and is tried again afterwards.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) enum Task {
     Broadcast,
     /// They search for the unique values that the last statement has claimed.
     Claims,
+    /// They look for the rows of the next statement.
+    Locate(Wanted),
     /// The other cells run the next statement, each on a connection of its own.
     EachCell(Maintenance),
     MultiCellQuery(Query),
@@ -197,6 +200,7 @@ async fn carry_out(branches: &mut Branches<'_, impl Cells>, task: Task) -> Resul
         Task::Copy => copy::feed_others(branches).await,
         Task::Broadcast => broadcast::run(branches).await,
         Task::Claims => Box::pin(claims::run(branches)).await,
+        Task::Locate(wanted) => Box::pin(locate::search::run(branches, &wanted)).await,
         Task::EachCell(work) => each_cell::run(branches, &work).await,
         Task::MultiCellQuery(query) => Box::pin(run::query(branches, query)).await,
         Task::Fetch(portal, limit) => Box::pin(run::fetch(branches, portal, limit)).await,

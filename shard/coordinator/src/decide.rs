@@ -15,7 +15,7 @@ use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
-use crate::{broadcast, each_cell, multi_cell, one_cell, search_path, seed};
+use crate::{broadcast, each_cell, locate, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -58,7 +58,7 @@ pub(crate) fn function_call(turn: &mut Turn<'_>, call: &[u8]) -> Sent {
 
 fn run(
     turn: &mut Turn<'_>,
-    route: Arc<Route>,
+    mut route: Arc<Route>,
     arguments: &Arguments<'_>,
     verdict: Option<&Verdict>,
 ) -> Result<Routed, Stalled> {
@@ -67,11 +67,21 @@ fn run(
     }
     search_path::know(turn, &route)?;
     multi_cell::expect_reads(turn, &route)?;
-    let demand = Demand::of(
-        &route,
-        &values_of(turn.binding.relay, arguments),
+    let (values, mut by_names, mut rows) = (
+        values_of(turn.binding.relay, arguments),
         turn.state.path.needs(&route),
+        None,
     );
+    if let Some(statement @ (located, _)) = route.located.clone().as_deref().zip(verdict)
+        && matches!(
+            turn.state.find(Demand::of(&route, &values, by_names).needs),
+            Found::Several(..)
+        )
+        && let Some((needs, check)) = locate::find(turn, statement, arguments)?
+    {
+        (route, by_names, rows) = (Arc::clone(&located.route), needs, check.map(Box::new));
+    }
+    let demand = Demand::of(&route, &values, by_names);
     let (needs, schema) = (demand.needs, turn.distributed().broadcasting.schema());
     broadcast::await_followers(turn, needs)?;
     let decision = demand.decide(
@@ -98,9 +108,11 @@ fn run(
         }
     };
     turn.state.is_seeded |= route.seed.sets && placed.is_ok();
+    turn.state.has_prepared_upsert |= route.by_name.prepares_upsert;
     match placed {
         Ok(broadcast) => Ok(Routed::Whole(Some(Check {
             broadcast,
+            rows,
             ..Check::of(route, needs.shards)
         }))),
         Err(Held::Stalled(Stalled)) => Err(Stalled),

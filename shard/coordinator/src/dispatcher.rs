@@ -18,6 +18,7 @@ use crate::claims::Upserted;
 use crate::coordinator::Task;
 use crate::decide::is_utf8;
 use crate::distributed::Distributed;
+use crate::locate::{Guesses, Locating};
 use crate::multi_cell::Answered;
 use crate::routing::{Isolation, Misroute, Routing, too_late_for_cell};
 use crate::search_path::SearchPath;
@@ -48,10 +49,13 @@ pub struct Dispatcher {
     /// Why the relay has stopped, until the coordinator takes it.
     pub(crate) task: Option<Box<Task>>,
     pub(crate) path: SearchPath,
+    pub(crate) guesses: Option<Arc<Guesses>>,
     /// What the last transaction has needed that may have drawn from a sequence. `currval` has its value there.
     pub(crate) drawn_with: Option<Box<Needs>>,
     /// Whether the session has called `setseed`.
     pub(crate) is_seeded: bool,
+    /// Whether its `PREPARE` has made a statement whose `ON CONFLICT` can meet a row of another cell.
+    pub(crate) has_prepared_upsert: bool,
     /// The shard that the last transaction counts for, until the endpoint has counted it.
     used_shard: Option<Shard>,
     /// How many statements have run in one cell, until the endpoint has counted them.
@@ -79,6 +83,8 @@ pub(crate) struct Progress {
     /// What has become of its last fragment, if that has run in a savepoint.
     pub(crate) upserted: Option<Upserted>,
     pub(crate) copying: Option<Box<Copying>>,
+    /// The statement at the cursor, if its rows are looked for.
+    pub(crate) locating: Option<Box<Locating>>,
     /// What the coordinator has made of the multi-cell query at the cursor.
     pub(crate) multi_cell: Option<Answered>,
     /// The memory of the rows in the last final query, until the server has them.
@@ -97,6 +103,11 @@ impl Dispatcher {
     /// From now on the session routes by this map.
     pub fn follow_map(&mut self, relay: &mut Relay, map: Arc<Map>) {
         (self.map, relay.changes_servers, relay.with_commit) = (Some(map), true, AWAITS_READS);
+    }
+
+    /// From now on the session guesses the shards of rows together with others.
+    pub fn share(&mut self, guesses: &Arc<Guesses>) {
+        self.guesses = Some(Arc::clone(guesses));
     }
 
     /// [`Relay::need`]. Before the session gets a connection, its first statement with a key says in which cell.
@@ -238,7 +249,9 @@ impl Driver for Dispatcher {
         following: &[u8],
         cache: &mut Cache,
     ) -> Sent {
-        Turn::of(self, binding).noting_draws(|turn| requests::send(turn, message, following, cache))
+        Turn::of(self, binding).noting_draws(|turn| requests::send(turn, message, following, cache))?;
+        self.progress.locating = None;
+        Ok(())
     }
 
     fn takes_error(&mut self, binding: &mut Binding<'_>, error: Response<'_>) -> bool {
@@ -257,6 +270,7 @@ impl Driver for Dispatcher {
         self.follow(binding.relay);
         match &mut self.progress.splitting {
             Some(splitting) => splitting.hear(message, binding.relay),
+            None if self.progress.locating.as_mut().is_some_and(|it| it.hear(message)) => {}
             None => self.path.hear(message),
         }
     }

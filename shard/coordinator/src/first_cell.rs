@@ -8,6 +8,7 @@ use synapse_shard_router::Demand;
 
 use crate::decide::values_of;
 use crate::dispatcher::Dispatcher;
+use crate::locate;
 use crate::one_cell::reads_last_value;
 
 /// The session is about to get a connection. Its first statement with a key says in which cell.
@@ -21,7 +22,12 @@ fn first_needs(state: &Dispatcher, relay: &Relay, cache: &mut Cache) -> Option<N
     let needs_of = |verdict: &Verdict, arguments: Arguments<'_>| {
         // An outdated route names `main`, which may be away. The turn waits for the catalogue wherever it begins.
         let route = verdict.route.as_ref().filter(|route| !route.is_outdated)?;
-        let needs = Demand::of(route, &values_of(relay, &arguments), state.path.needs(route)).needs;
+        let guess = route
+            .located
+            .as_ref()
+            .and_then(|located| locate::guess(state, relay, located, &arguments));
+        let needs =
+            guess.unwrap_or_else(|| Demand::of(route, &values_of(relay, &arguments), state.path.needs(route)).needs);
         Some(match reads_last_value(verdict) && needs.is_empty() {
             true => state.drawn_with.as_deref().copied().unwrap_or_default(),
             false => needs,

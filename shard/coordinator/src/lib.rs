@@ -42,6 +42,7 @@ mod dispatcher;
 mod distributed;
 mod each_cell;
 mod first_cell;
+mod locate;
 mod multi_cell;
 mod one_cell;
 mod port;
@@ -54,6 +55,7 @@ mod split;
 
 pub use coordinator::{Coordinator, Next};
 pub use dispatcher::{Dispatcher, Server};
+pub use locate::Guesses;
 pub use multi_cell::plans::Plans;
 pub use multi_cell::short::looks::LastLook;
 pub use port::{Access, Cells, Connection, Counted, Freshness, Host, Limits, Lost, Node, WriterAnswer, YIELDED};

@@ -7,6 +7,7 @@ use synapse_shard_map::{Found, Map, Needs, Shard, ShardSet};
 use synapse_shard_relay::Problem;
 
 use crate::distributed::Distributed;
+use crate::locate::Lookups;
 
 /// What a dump needs.
 pub(crate) const EVERYTHING: Needs = Needs {
@@ -36,6 +37,7 @@ pub(crate) struct Routing {
     pub(crate) has_released: bool,
     pub(crate) stage: Stage,
     pub(crate) misroute: Misroute,
+    pub(crate) lookups: Lookups,
 }
 
 /// A transaction's isolation level.
@@ -80,6 +82,11 @@ pub(crate) enum Misroute {
 impl Routing {
     pub(crate) fn forget_branches(&mut self) {
         (self.entered, self.locked, self.distributed) = Default::default();
+    }
+
+    /// The transaction's first statement has been led to a wrong cell.
+    pub(crate) fn forget_place(&mut self) {
+        (self.needs, self.wanted, self.stage) = Default::default();
     }
 
     /// The cell in which the next attempt begins. `None` until the map has changed.

@@ -79,10 +79,6 @@ pub(crate) fn know(turn: &mut Turn<'_>, route: &Route) -> Sent {
         return Ok(());
     }
     turn.binding.ask(ASK);
-    // A simple query must begin its own transaction: it may choose the isolation level, and PostgreSQL 18 would not end ours.
-    if turn.exchange().is_in_query() && turn.exchange().is_outside_transaction() {
-        turn.binding.run("BEGIN");
-        turn.binding.run("ROLLBACK");
-    }
+    turn.binding.end_own_transaction();
     Err(Stalled)
 }

@@ -14,7 +14,7 @@ use synapse_engine_identity::CellName;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
 use synapse_shard_control::{Node, NodeRequest, Report};
-use synapse_shard_coordinator::Plans;
+use synapse_shard_coordinator::{Guesses, Plans};
 use synapse_shard_map::Shard;
 use synapse_wal_retry::{Schedule, poll};
 use tokio::runtime::Builder;
@@ -79,6 +79,7 @@ pub struct Endpoint {
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
     pub(crate) catalog: CatalogCopy,
     pub(crate) plans: Plans,
+    pub(crate) guesses: Arc<Guesses>,
     pub(crate) memory: Arc<Budget>,
     /// The process ids for which other endpoints have carried out a cancel request.
     pub(crate) cancelled: broadcast::Sender<u32>,
@@ -110,6 +111,7 @@ impl Endpoint {
             users: Mutex::default(),
             catalog: CatalogCopy::new(),
             plans: Plans::default(),
+            guesses: Arc::default(),
             memory: Budget::new(usize::try_from(config.client_memory.0).unwrap_or(usize::MAX)),
             cancelled: broadcast::Sender::new(CANCELS_MAX),
             tls: Mutex::default(),

@@ -42,6 +42,7 @@ impl Routing {
             self.any_cell = cells.any;
             if let Some(map) = cells.map.clone().filter(|_| self.chosen.is_none()) {
                 self.dispatcher.follow_map(relay, map);
+                self.dispatcher.share(&endpoint.guesses);
             }
         }
     }

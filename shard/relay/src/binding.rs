@@ -102,7 +102,10 @@ impl Binding<'_> {
         {
             sequences::disown(self);
         }
-        self.backend.kept.forget();
+        match skipped.iter().any(|expected| matches!(expected.answer, Answer::Kept)) {
+            true => self.backend.outdate_statements(),
+            false => self.backend.kept.forget(),
+        }
         self.backend.expect(Answer::InternalQuery(InternalQuery::Leave));
         self.begin_elsewhere();
     }

@@ -48,6 +48,32 @@ impl Binding<'_> {
         match guard {
             Guard::Prepared { sql, argument } => kept::run(self, sql, Some(*argument), Answer::Hidden),
             Guard::Text { sql, .. } => self.run(sql),
+            Guard::Sent { .. } => {}
+        }
+    }
+
+    /// The statement of this guard has been bound.
+    pub(crate) fn run_behind(&mut self, guard: Option<&Guard<'_>>) {
+        if let Some(Guard::Sent {
+            behind: Some(statement),
+        }) = guard
+        {
+            self.run_bound(statement);
+        }
+    }
+
+    /// [`Binding::run`] for a statement with values, which may be kept.
+    pub fn run_bound(&mut self, statement: &Bound) {
+        self.bind_own(text(OWN).0, statement, Answer::Hidden);
+        self.execute_own(Answer::Hidden);
+    }
+
+    /// Comes behind a statement of ours that the client's has to wait for. A simple query must begin its own transaction: it may
+    /// choose the isolation level, and PostgreSQL 18 would not end ours.
+    pub fn end_own_transaction(&mut self) {
+        if self.relay.exchange.is_in_query() && self.relay.exchange.is_outside_transaction() {
+            self.run("BEGIN");
+            self.run("ROLLBACK");
         }
     }
 

@@ -265,16 +265,20 @@ impl Binding<'_> {
         let redirected = statements::redirected_text(self.relay, sql, verdict).map(Arc::new);
         let sql = redirected.as_ref().map_or(sql, |redirected| &redirected.sql);
         self.relay.exchange.redirected.clone_from(&redirected);
-        match (guard(self), converts) {
+        let guard = guard(self);
+        match (&guard, converts) {
             (None, true) => {}
-            (Some(guard), true) | (Some(guard @ Guard::Prepared { .. }), false) => self.run_guard(&guard),
+            (Some(guard), true) | (Some(guard @ (Guard::Prepared { .. } | Guard::Sent { .. })), false) => {
+                self.run_guard(guard)
+            }
             (None, false) => {
                 self.close_exchange(FromClient::Query, &[sql, b"\0"]);
                 return Ok(());
             }
             (Some(Guard::Text { sql: guard, places }), false) => {
                 let moved = |at: &usize| redirected.as_ref().map_or(*at, |redirected| redirected.offset(*at));
-                let (spliced, sql) = Spliced::new(sql, guard, &Vec::from_iter(places.iter().map(moved)), is_first);
+                let (spliced, sql) =
+                    Spliced::new(sql, guard.clone(), &Vec::from_iter(places.iter().map(moved)), is_first);
                 self.relay.exchange.spliced = Some(Box::new(spliced));
                 self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
                 return Ok(());
@@ -283,6 +287,7 @@ impl Binding<'_> {
         // In this form the commit is a message of its own.
         self.send(FromClient::Parse, &[b"\0", sql, &[0; 3]], Answer::Hidden);
         self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
+        self.run_behind(guard.as_ref());
         self.execute_for_query(verdict);
         // The portal of a `Query` ends with it. An open one would keep its snapshot, and its tables in use.
         if self.relay.exchange.block != Status::Idle {
@@ -343,14 +348,16 @@ impl Binding<'_> {
             inspect::skim(self, &verdict.session_effects, arguments);
         }
         let arguments = types::arguments(self, on_server.bytes(), verdict.as_deref(), arguments)?;
-        if let Some(guard) = guard(self) {
-            self.run_guard(&guard);
+        let guard = guard(self);
+        if let Some(guard) = &guard {
+            self.run_guard(guard);
         }
         self.send(
             FromClient::Bind,
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
+        self.run_behind(guard.as_ref());
         self.name_portal(portal, verdict);
         if let Some(named) = self.relay.names.get(name) {
             named.was_bound = true;

@@ -1,5 +1,6 @@
 //! Statements of ours within the text of a client's `Query`. No message can come before a `Query` in its transaction.
 
+use crate::Bound;
 use crate::wire::{Field, FromServer, Response, text};
 
 /// A `SELECT` that has to run before a client's statement, in its transaction. The client sees only its errors.
@@ -21,6 +22,11 @@ pub enum Guard<'a> {
         sql: String,
         /// The offsets in the text of a `Query` at which it runs.
         places: &'a [usize],
+    },
+    /// The driver has sent it. A `Query` follows as for [`Guard::Prepared`].
+    Sent {
+        /// One more, which runs when the statement is bound.
+        behind: Option<&'a Bound>,
     },
 }
 

@@ -1,5 +1,6 @@
 //! Reads the shard keys of a statement from its text and its parameters.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use synapse_shard_classify::literals;
@@ -58,7 +59,7 @@ impl Values<'_> {
     pub fn shards(&self, route: &Route) -> Option<Vec<Shard>> {
         let (literals, mut shards) = (self.literals(route.keys.iter()), Vec::new());
         for key in &route.keys {
-            self.read(route, key, &literals, &mut shards)?;
+            self.read(route, key, &literals, &mut |value| shards.push(value.shard()))?;
         }
         Some(shards)
     }
@@ -66,9 +67,38 @@ impl Values<'_> {
     /// The shard of each row of an `INSERT` with these keys. `None` for a row whose key a server has to compute.
     #[must_use]
     pub fn shards_of_rows(&self, route: &Route, rows: &[Option<Key>]) -> Vec<Option<Shard>> {
-        let (literals, mut found) = (self.literals(rows.iter().flatten()), Vec::new());
-        let shard = |key: &Option<Key>| self.read(route, key.as_ref()?, &literals, &mut found).and(found.pop());
+        let literals = self.literals(rows.iter().flatten());
+        let shard = |key: &Option<Key>| {
+            let mut found = None;
+            self.read(route, key.as_ref()?, &literals, &mut |value| {
+                found = Some(value.shard())
+            })?;
+            found
+        };
         rows.iter().map(shard).collect()
+    }
+
+    /// The different values of these keys, as a server reads them. `None` if one cannot be read.
+    #[must_use]
+    pub fn texts(&self, route: &Route, keys: &[Key]) -> Option<BTreeSet<String>> {
+        let (literals, mut texts) = (self.literals(keys.iter()), Vec::new());
+        for key in keys {
+            // Another use of a parameter may give it a type with another equality.
+            if let Value::Parameter(at) = key.value
+                && INFERRED.contains(&self.parameters.get(at)?.of_type)
+                && route.parameters.iter().filter(|used| **used == at).count() > 1
+            {
+                return None;
+            }
+            self.read(route, key, &literals, &mut |value| {
+                texts.push(match value {
+                    Hashed::Integer(number) => Some(number.to_string()),
+                    Hashed::Text(text) => String::from_utf8(text.to_vec()).ok().filter(|it| !it.contains('\0')),
+                    Hashed::Uuid(bytes) => Some(format!("{:032x}", u128::from_be_bytes(bytes))),
+                });
+            })?;
+        }
+        texts.into_iter().collect()
     }
 
     /// Where the literals of the text are, if one of these keys is among them.
@@ -77,8 +107,14 @@ impl Values<'_> {
         has_literals.then(|| literals(self.sql)).flatten().unwrap_or_default()
     }
 
-    /// Adds the shards of one key.
-    fn read(&self, route: &Route, key: &Key, literals: &[Range<usize>], shards: &mut Vec<Shard>) -> Option<()> {
+    /// Gives `found` the values of one key.
+    fn read(
+        &self,
+        route: &Route,
+        key: &Key,
+        literals: &[Range<usize>],
+        found: &mut impl FnMut(Hashed<'_>),
+    ) -> Option<()> {
         let can_compute = matches!(&route.split, Some(split) if matches!(split.source, RowSource::Values(_)));
         let reader = Reader {
             key,
@@ -86,12 +122,10 @@ impl Values<'_> {
             is_computed_in_doubt: can_compute && key.origin == Origin::Inserted,
         };
         match &key.value {
-            Value::Constant(value) => reader.text(value.as_bytes(), shards),
+            Value::Constant(value) => reader.text(value.as_bytes(), found),
             Value::Literal(at) => match self.sql.get(literals.get(*at)?.clone())? {
-                [b'\'', value @ .., b'\''] => reader.text(value, shards),
-                digits => reader
-                    .text(digits, shards)
-                    .filter(|()| key.key_type == KeyType::Integer),
+                [b'\'', value @ .., b'\''] => reader.text(value, found),
+                digits => reader.text(digits, found).filter(|()| key.key_type == KeyType::Integer),
             },
             Value::Parameter(at) => {
                 // A key is never NULL, and the server refuses a parameter that is missing.
@@ -113,15 +147,15 @@ impl Values<'_> {
                 };
                 match (is_readable, is_binary) {
                     (false, _) => None,
-                    (true, false) => reader.text(value, shards),
-                    (true, true) => reader.binary(value, shards),
+                    (true, false) => reader.text(value, found),
+                    (true, true) => reader.binary(value, found),
                 }
             }
         }
     }
 }
 
-/// Hashes the values of one key. Its methods return `None` for all but the plain spellings.
+/// Reads the values of one key. Its methods return `None` for all but the plain spellings.
 struct Reader<'a> {
     key: &'a Key,
     is_utf8: bool,
@@ -143,9 +177,9 @@ impl Reader<'_> {
         }
     }
 
-    fn text(&self, value: &[u8], shards: &mut Vec<Shard>) -> Option<()> {
+    fn text(&self, value: &[u8], found: &mut impl FnMut(Hashed<'_>)) -> Option<()> {
         if self.key.origin != Origin::Array {
-            shards.push(self.one_text(value)?);
+            found(self.one_text(value)?);
             return Some(());
         }
         let mut rest = value.strip_prefix(b"{")?.strip_suffix(b"}")?;
@@ -165,7 +199,7 @@ impl Reader<'_> {
                 }
             };
             if let Some(element) = element {
-                shards.push(self.one_text(element).filter(|_| !element.contains(&b'\\'))?);
+                found(self.one_text(element).filter(|_| !element.contains(&b'\\'))?);
             }
             rest = if after.is_empty() {
                 after
@@ -176,21 +210,21 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn one_text(&self, value: &[u8]) -> Option<Shard> {
+    fn one_text<'v>(&self, value: &'v [u8]) -> Option<Hashed<'v>> {
         match self.key.key_type {
-            KeyType::Integer => Some(Hashed::Integer(str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?).shard()),
+            KeyType::Integer => Some(Hashed::Integer(str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?)),
             KeyType::Text => self.one_binary(value),
             KeyType::Uuid => {
                 let digits = Vec::from_iter(value.iter().copied().filter(|byte| !b"{-}".contains(byte)));
                 let digits = str::from_utf8(&digits).ok().filter(|digits| digits.len() == 32)?;
-                self.one_binary(&u128::from_str_radix(digits, 16).ok()?.to_be_bytes())
+                Some(Hashed::Uuid(u128::from_str_radix(digits, 16).ok()?.to_be_bytes()))
             }
         }
     }
 
-    fn binary(&self, value: &[u8], shards: &mut Vec<Shard>) -> Option<()> {
+    fn binary(&self, value: &[u8], found: &mut impl FnMut(Hashed<'_>)) -> Option<()> {
         if self.key.origin != Origin::Array {
-            shards.push(self.one_binary(value)?);
+            found(self.one_binary(value)?);
             return Some(());
         }
         // Dimensions, flags, the type of the elements, and the bounds of each dimension.
@@ -201,14 +235,14 @@ impl Reader<'_> {
             let element;
             (element, rest) = after.split_at_checked(length.unwrap_or_default())?;
             if length.is_some() {
-                shards.push(self.one_binary(element)?);
+                found(self.one_binary(element)?);
             }
         }
         self.has_type(u32::from_be_bytes(*of_type)).then_some(())
     }
 
-    fn one_binary(&self, value: &[u8]) -> Option<Shard> {
-        let key = match (self.key.key_type, value.len()) {
+    fn one_binary<'v>(&self, value: &'v [u8]) -> Option<Hashed<'v>> {
+        Some(match (self.key.key_type, value.len()) {
             (KeyType::Integer, 2) => Hashed::Integer(i16::from_be_bytes(value.try_into().ok()?).into()),
             (KeyType::Integer, 4) => Hashed::Integer(i32::from_be_bytes(value.try_into().ok()?).into()),
             (KeyType::Integer, _) => Hashed::Integer(i64::from_be_bytes(value.try_into().ok()?)),
@@ -216,8 +250,7 @@ impl Reader<'_> {
             (KeyType::Text, _) if self.is_computed_in_doubt && value.ends_with(b" ") => return None,
             (KeyType::Text, _) => Hashed::Text((self.is_utf8 || value.is_ascii()).then_some(value)?),
             (KeyType::Uuid, _) => Hashed::Uuid(value.try_into().ok()?),
-        };
-        Some(key.shard())
+        })
     }
 }
 

@@ -53,6 +53,15 @@ pub enum Upsert {
     Updates,
 }
 
+/// What a text does with the statements of `PREPARE`, whose texts only the server keeps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ByName {
+    /// Whether it prepares one with an [`Upsert`].
+    pub prepares_upsert: bool,
+    /// Whether it runs any.
+    pub executes: bool,
+}
+
 impl<'a> Router<'a> {
     /// `sets` says of a key whether the statement gives it a value. It gets the column that a server would draw.
     fn claims(&mut self, relation: Option<&RangeVar>, sets: impl Fn(&CheckedKey) -> bool) -> bool {

@@ -17,7 +17,8 @@ impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     pub(crate) fn query(&mut self, root: Node<'_>) {
         let values = self.values;
-        let restrictions = KeyRestrictions::of(root, self.tables, values);
+        let mut restrictions = KeyRestrictions::of(root, self.tables, values, self.seeking.take());
+        self.seeking = restrictions.seeking.take();
         let (mut open, mut named, mut locks) = (vec![root], Vec::new(), Vec::new());
         self.route.keys.extend_from_slice(&restrictions.keys);
         self.runs(crate::obstacle::IMPLICIT, self.tables.implicit);

@@ -15,9 +15,10 @@ use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, With
 
 use crate::inserted::{column, key_position, listed, unnested};
 use crate::keys::Values;
+use crate::located::Seeking;
 use crate::tables::Resolved;
-use crate::tree::{children, wants_unmatched_targets, with_clause};
-use crate::{JoinSide, Key, Origin, Tables};
+use crate::tree::{children, covers, wants_unmatched_targets, with_clause};
+use crate::{JoinSide, Key, Origin, Tables, Usage};
 use conditions::{Condition, Side};
 use items::{Item, Scope, Table};
 
@@ -38,6 +39,8 @@ pub(crate) struct KeyRestrictions<'a> {
     pub(crate) queries: HashSet<*const RangeVar>,
     /// The targets of an `INSERT` without a plain key. With true, it can only add rows, which the guard sees.
     pub(crate) inserted: Vec<(*const RangeVar, bool)>,
+    /// With this, a table is also restricted by a condition whose rows a server can find.
+    pub(crate) seeking: Option<Seeking>,
 }
 
 /// One `FROM`, with the target of a write.
@@ -52,7 +55,12 @@ struct Level<'a> {
 }
 
 impl<'a> KeyRestrictions<'a> {
-    pub(crate) fn of(statement: Node<'a>, tables: &'a Tables, values: &'a Values<'a>) -> Self {
+    pub(crate) fn of(
+        statement: Node<'a>,
+        tables: &'a Tables,
+        values: &'a Values<'a>,
+        seeking: Option<Seeking>,
+    ) -> Self {
         let mut restrictions = KeyRestrictions {
             tables,
             values,
@@ -62,6 +70,7 @@ impl<'a> KeyRestrictions<'a> {
             key_restricted: HashSet::new(),
             queries: HashSet::new(),
             inserted: Vec::new(),
+            seeking,
         };
         restrictions.query(statement, &Scope::default());
         restrictions
@@ -84,6 +93,9 @@ impl<'a> KeyRestrictions<'a> {
             let outer = outer.with(&queries);
             let level = this.level(query, &outer);
             this.solve(&level, &outer);
+            while this.seek(&level, &outer) {
+                this.solve(&level, &outer);
+            }
             for (subquery, seen) in &level.subqueries {
                 this.query(*subquery, &outer.inner(&level.items[..*seen]));
             }
@@ -124,6 +136,13 @@ impl<'a> KeyRestrictions<'a> {
 
     fn level(&mut self, query: Node<'a>, outer: &Scope<'_, 'a>) -> Level<'a> {
         let mut level = Level::default();
+        if let Some(seeking) = &mut self.seeking {
+            seeking.writes |= !matches!(query, Node::SelectStmt(_));
+            // It acts on a row's absence too.
+            if matches!(query, Node::MergeStmt(_)) {
+                seeking.usage = Usage::Reads;
+            }
+        }
         let (target, from, condition) = match query {
             Node::SelectStmt(select) => {
                 let sides = [select.larg(), select.rarg()].into_iter().flatten();
@@ -139,6 +158,12 @@ impl<'a> KeyRestrictions<'a> {
         level.items.extend(target.map(|relation| self.item(relation)));
         for node in from {
             self.from(node, &mut level, outer);
+        }
+        for (at, item) in level.items.iter_mut().enumerate() {
+            item.is_taken = match query {
+                Node::SelectStmt(select) => select.locking_clause().iter().any(|clause| covers(clause, item.name)),
+                _ => at == 0,
+            };
         }
         let all = 0..level.items.len();
         level.conditions.push(Condition::of(condition, all.clone(), all));

@@ -3,15 +3,19 @@
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
+use std::sync::Arc;
 
 use pg_raw_parse::{Node, StmtList};
 
 use crate::broadcast::body;
 use crate::keys::Values;
+use crate::located::Seeking;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
-use crate::{Broadcast, Claims, Key, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Upsert, Value};
+use crate::{
+    Broadcast, ByName, Claims, Key, Located, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Upsert, Value,
+};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -25,6 +29,8 @@ pub struct Route {
     pub tenants: Tenants,
     /// Why the text needs all shards.
     pub obstacle: Option<Obstacle>,
+    /// How it can do without, if a server finds its rows.
+    pub located: Option<Arc<Located>>,
     /// Why the text is refused if it needs several cells.
     pub indivisible: Option<Obstacle>,
     /// A name because of which the text needs the cell `main`.
@@ -61,6 +67,8 @@ pub struct Route {
     pub claims: Claims,
     /// Its `ON CONFLICT`, if the row that this meets can lie in another cell.
     pub upsert: Option<Upsert>,
+    /// Whether an `EXECUTE` may have one.
+    pub by_name: ByName,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -123,12 +131,30 @@ impl Route {
         if tree.len() > 1 && text.sql.contains(char::REPLACEMENT_CHARACTER) {
             return Route::unparsed();
         }
-        let (unknown, literals_matter) = (Tables::default(), Cell::new(tree.len() > 1));
+        let literals_matter = Cell::new(tree.len() > 1);
         let values = Values { text, literals_matter };
-        let mut router = Router::new(tables.unwrap_or(&unknown), &values);
+        let mut route = Route::read(tree, &values, tables, None).0;
+        let has_locators = tables.is_some_and(|tables| !tables.locators.is_empty());
+        if has_locators && route.obstacle.is_some() && route.is_lone && tree.stmts().all(Seeking::suits) {
+            let (other, seeking) = Route::read(tree, &values, tables, Some(Seeking::default()));
+            route.literals_matter = other.literals_matter;
+            route.located = seeking.and_then(|seeking| seeking.located(other)).map(Arc::new);
+        }
+        route
+    }
+
+    fn read(
+        tree: &StmtList,
+        values: &Values<'_>,
+        tables: Option<&Tables>,
+        seeking: Option<Seeking>,
+    ) -> (Self, Option<Seeking>) {
+        let (unknown, text) = (Tables::default(), values.text);
+        let mut router = Router::new(tables.unwrap_or(&unknown), values);
+        router.seeking = seeking;
         let (mut is_checked, lends) = (false, router.tables.loans.is_some());
         for statement in tree {
-            let keys = router.route.keys.len();
+            let keys = router.keys();
             let before = std::mem::take(&mut router.route.broadcast);
             let does = router.statement(statement.stmt());
             let is_broadcast = router.route.broadcast > Broadcast::None;
@@ -142,7 +168,7 @@ impl Route {
             let code = router
                 .needs_a_key
                 .take()
-                .filter(|_| router.route.keys.len() == keys && !has_tenant);
+                .filter(|_| router.keys() == keys && !has_tenant);
             router.needs_all(code.map(Obstacle::Code));
             let has_names = std::mem::take(&mut router.has_names);
             if has_names && tables.is_none() {
@@ -172,7 +198,7 @@ impl Route {
             .with(Redirects::DRAWS, lends)
             .with(Redirects::SETS, lends);
         let known = Redirects::NONE.with(known, router.route.broadcast < Broadcast::Block);
-        Route {
+        let route = Route {
             redirects: router.route.redirects.among(known),
             split: only.and_then(|statement| router.split(statement)),
             crossing: only.and_then(Crossing::of),
@@ -183,7 +209,8 @@ impl Route {
             shares_keys: shares_keys(&router.route),
             literals_matter: values.literals_matter.get(),
             ..router.route
-        }
+        };
+        (route, router.seeking)
     }
 
     /// The route of a text that may do anything.

@@ -6,9 +6,10 @@ use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind};
 
 use crate::broadcast::{is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
+use crate::located::Seeking;
 use crate::tables::Resolved;
 use crate::tree::is_temporary;
-use crate::{Broadcast, Distribution, Obstacle, Route, Tables};
+use crate::{Broadcast, Claims, Distribution, Obstacle, Route, Tables};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
@@ -25,6 +26,8 @@ pub(crate) struct Router<'a> {
     pub(crate) sets_sequence: bool,
     /// Code that the present statement runs, and that uses the rows of that statement's keys.
     pub(crate) needs_a_key: Option<String>,
+    /// `None` unless a table counts as restricted whose rows a server can find.
+    pub(crate) seeking: Option<Seeking>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +47,13 @@ impl<'a> Router<'a> {
             has_tenant: false,
             sets_sequence: false,
             needs_a_key: None,
+            seeking: None,
         }
+    }
+
+    /// How many conditions have led to shards.
+    pub(crate) fn keys(&self) -> usize {
+        self.route.keys.len() + self.seeking.as_ref().map_or(0, |seeking| seeking.sought.len())
     }
 
     pub(crate) fn needs_main(&mut self, name: &str) {
@@ -69,7 +78,7 @@ impl<'a> Router<'a> {
     pub(crate) fn place_broadcast(&mut self) {
         match (
             self.route.broadcast,
-            self.route.keys.is_empty() && self.route.tenants.names.is_empty(),
+            self.keys() == 0 && self.route.tenants.names.is_empty(),
         ) {
             (Broadcast::None, _) => {}
             (Broadcast::Code, _) if self.route.obstacle.is_some() => {}
@@ -101,7 +110,8 @@ impl<'a> Router<'a> {
             Node::ExecuteStmt(_) => {
                 // Only the server knows the statement's text.
                 (self.has_names, self.route.seed.draws) = (true, true);
-                self.claims_by_code();
+                self.route.claims = self.tables.checked_keys.as_ref().map_or(Claims::None, |_| Claims::All);
+                self.route.by_name.executes = true;
                 self.utility();
             }
             Node::TransactionStmt(transaction) => return self.transaction(transaction.kind),
@@ -137,6 +147,7 @@ impl<'a> Router<'a> {
                 let mut prepared = Router::new(self.tables, self.values);
                 prepared.query(prepare.query());
                 self.route.seed.sets |= prepared.route.seed.sets;
+                self.route.by_name.prepares_upsert |= prepared.route.upsert.is_some();
                 self.needs_main("PREPARE");
             }
             Node::LoadStmt(_) => self.needs_main("LOAD"),

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, CheckedKeys, Seeds, Timed, TimedColumns};
+use crate::{Broadcast, CheckedKeys, Locators, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -68,6 +68,9 @@ pub struct Tables {
     /// `None` from a node that checks no unique key in other cells.
     #[serde(deserialize_with = "if_sent")]
     pub checked_keys: Option<CheckedKeys>,
+    /// How rows are found without their shard key.
+    #[serde(deserialize_with = "if_sent")]
+    pub locators: Locators,
 }
 
 /// What a route needs to know of the sequences that cells share.

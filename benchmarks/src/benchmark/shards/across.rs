@@ -13,7 +13,11 @@ pub(super) async fn lookup(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow::
         ("lookup by another key, prepared", CPU.at_most(9.0)),
         ("lookup by another key, simple", CPU.at_most(7.0)),
     ];
-    by_key::in_both_protocols(bench, cases, &scripts::lookup(), outcome).await
+    by_key::in_both_protocols(bench, cases, &scripts::lookup(), outcome).await?;
+    let scripts = ["", " AND tenant = :own"].map(scripts::frequent_lookup);
+    let comparison = Comparison::of_two_scripts(bench, "lookup of a known row, against its shard key", scripts).await?;
+    comparison.report_cost(outcome, CPU.at_most(1.5), BUSIEST);
+    Ok(())
 }
 
 pub(super) async fn count(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow::Result<()> {

@@ -35,6 +35,8 @@ pub enum Case {
     Deadlock,
     /// An INSERT whose shard key is drawn.
     Drawn,
+    /// An INSERT with a unique key that lacks the shard key.
+    Unique,
     /// A COPY into three cells.
     Copy,
     /// A move against a pipe, its memory, and the writes during one.
@@ -80,6 +82,7 @@ const ORDER: [(Setup, &[Case]); 8] = [
             Case::Idle,
             Case::Write,
             Case::Busiest,
+            Case::Unique,
             Case::Drawn,
             Case::Transfer,
             Case::Beside,

@@ -88,6 +88,21 @@ impl Comparison {
         Comparison::run(bench, case, bench.sides().map(load)).await
     }
 
+    /// Our system is both sides, with one script for each.
+    pub(super) async fn of_two_scripts(
+        bench: &Bench<'_>,
+        case: &'static str,
+        scripts: [Script; 2],
+    ) -> anyhow::Result<Comparison> {
+        let load = |script| {
+            Load::new(
+                &bench.ours,
+                Clients::at_each_cell(&bench.ours, Protocol::Prepared, &script),
+            )
+        };
+        Comparison::run(bench, case, scripts.map(load)).await
+    }
+
     /// Reports processor time. The metrics are [`CPU`] and [`BUSIEST`] with the case's aims.
     pub(super) fn report_cost(&self, outcome: &mut Outcome, cpu: Metric, busiest: Metric) {
         self.add(outcome, cpu, |turn| Some(turn.each(turn.window.total())));

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::case::Setup;
-use super::tables::{ACCOUNTS, HISTORY, LOADED, ORDERS, TICKETS, Table};
+use super::tables::{ACCOUNTS, GUESTS, HISTORY, LOADED, ORDERS, TICKETS, Table, USERS};
 use crate::options::Options;
 
 const SHARDS: usize = 256;
@@ -81,7 +81,7 @@ impl Setup {
     /// The tables of both systems.
     pub(super) fn tables(self) -> &'static [Table] {
         match self {
-            Setup::ThreeCells => &[ACCOUNTS, HISTORY, LOADED, ORDERS, TICKETS],
+            Setup::ThreeCells => &[ACCOUNTS, HISTORY, LOADED, ORDERS, TICKETS, USERS, GUESTS],
             Setup::ThreeNodes => &[ACCOUNTS, HISTORY, LOADED],
             Setup::OneNode
             | Setup::OneCell

@@ -27,6 +27,15 @@ pub(super) async fn drawn_keys(bench: &Bench<'_>, outcome: &mut Outcome) -> anyh
     Ok(())
 }
 
+pub(super) async fn unique_keys(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow::Result<()> {
+    bench.until_quiet().await?;
+    let scripts = ["users", "guests"].map(scripts::insert_with_name);
+    let comparison =
+        Comparison::of_two_scripts(bench, "INSERT with a claimed key, against a plain one", scripts).await?;
+    comparison.report_cost(outcome, CPU.at_most(2.5), BUSIEST);
+    Ok(())
+}
+
 pub(super) async fn copy(bench: &Bench<'_>, outcome: &mut Outcome) -> anyhow::Result<()> {
     let comparison = copies(bench, "COPY into 3 cells", outcome).await?;
     comparison.report_cost(outcome, CPU.at_most(1.6), BUSIEST);

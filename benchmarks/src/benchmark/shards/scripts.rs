@@ -60,6 +60,19 @@ pub(super) fn insert_with_drawn_key() -> Script {
     Script { text, grows }
 }
 
+pub(super) fn insert_with_name(table: &'static str) -> Script {
+    let text = Keys::UpTo(TENANTS).draw("tenant")
+        + &format!("\\set name random(1, 1000000000000000000)\nINSERT INTO {table} VALUES (:tenant, :name);\n");
+    let grows = Some(table);
+    Script { text, grows }
+}
+
+/// Reads one of so few tickets that each endpoint has seen them all. `more` is a further condition.
+pub(super) fn frequent_lookup(more: &str) -> Script {
+    let query = format!("\\set own :id % {TENANTS}\nSELECT tenant, title FROM tickets WHERE id = :id{more} \\gset\n");
+    Script::new(Keys::UpTo(200).draw("id") + &query + &require(":tenant = :own"))
+}
+
 pub(super) fn lookup() -> Script {
     let query = "SELECT tenant, title FROM tickets WHERE id = :id \\gset\n";
     Script::new(Keys::UpTo(TICKET_COUNT).draw("id") + query + &require(&format!(":tenant = :id % {TENANTS}")))

@@ -47,6 +47,18 @@ pub(super) const TICKETS: Table = Table {
     columns: "id bigserial PRIMARY KEY, tenant bigint NOT NULL, title text",
     key: "tenant",
 };
+/// All cells have to search for a new name.
+pub(super) const USERS: Table = Table {
+    name: "users",
+    columns: "tenant bigint NOT NULL, name bigint NOT NULL, PRIMARY KEY (name)",
+    key: "tenant",
+};
+/// No cell has to.
+pub(super) const GUESTS: Table = Table {
+    name: "guests",
+    columns: "tenant bigint NOT NULL, name bigint NOT NULL, PRIMARY KEY (name, tenant)",
+    key: "tenant",
+};
 pub(super) const TICKET_COUNT: u32 = 30_000;
 pub(super) const TENANTS: u32 = 1_000;
 

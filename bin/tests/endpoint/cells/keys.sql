@@ -16,6 +16,7 @@ CREATE TABLE visit2 PARTITION OF visit DEFAULT;
 CREATE TABLE secret (org int NOT NULL, code text PRIMARY KEY);
 ALTER TABLE secret ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
 CREATE POLICY own ON secret USING (org = current_setting('app.org')::int);
+CREATE FUNCTION take_id(p_org int, p_id int) RETURNS void LANGUAGE sql AS 'INSERT INTO person (id, org) VALUES (p_id, p_org)';
 CREATE FUNCTION sign_up(p_org int, p_email text) RETURNS void LANGUAGE sql AS $$
     -- synapse: one shard by p_org
     INSERT INTO person (org, email) VALUES (p_org, p_email) $$

@@ -13,6 +13,7 @@ mod lists;
 pub(crate) mod load;
 pub(crate) mod payments;
 pub(crate) mod schema;
+mod seats;
 pub(crate) mod session;
 mod stairs;
 mod sums;
@@ -65,6 +66,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         all.push(Box::new(counters::Counters::default()));
         all.push(Box::new(sums::Sums::default()));
         all.push(Box::new(stairs::Stairs::default()));
+        all.push(Box::new(seats::Seats::default()));
         all.push(Box::new(tickets::Counter::default()));
     }
     all

@@ -10,7 +10,7 @@ use synapse_shard_sql::{
 };
 use tokio_postgres::{Client, Row};
 
-use crate::catalog::reach;
+use crate::catalog::{locators, reach};
 use crate::error::Error;
 use crate::sequences::lender::LENDS;
 
@@ -22,6 +22,8 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
     UNION ALL SELECT concat(d.xmin, a.xmin) FROM pg_attrdef d JOIN pg_attribute a ON attrelid = adrelid AND attnum > 0 \
                WHERE d.adbin::text ~ ':funcid (1299|2647) |SQLVALUEFUNCTION' AND EXISTS (SELECT FROM synapse.kinds) \
     UNION ALL SELECT tgname FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_key_') \
+    UNION ALL SELECT concat(relowner, relacl, relrowsecurity, relhassubclass, p.xmin) FROM synapse.kinds JOIN pg_class c ON c.oid = relation \
+               LEFT JOIN pg_policy p ON polrelid = relation \
     UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
@@ -104,6 +106,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
     tables.loans = loans(session).await?;
     tables.checked_keys = Some(checked_keys(session).await?);
+    tables.locators = locators::read(session).await?;
     for row in session.query(TIMED, &[]).await? {
         let (names, defaults): (Vec<String>, Vec<Option<String>>) = (row.try_get(2)?, row.try_get(3)?);
         let form = (row.try_get(1)?, Arc::new(names.into_iter().zip(defaults).collect()));
@@ -267,7 +270,7 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
     Ok(tables)
 }
 
-fn key_type(name: Option<&str>) -> Option<KeyType> {
+pub(super) fn key_type(name: Option<&str>) -> Option<KeyType> {
     match name? {
         "bigint" => Some(KeyType::Integer),
         "text" => Some(KeyType::Text),

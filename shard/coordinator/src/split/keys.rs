@@ -2,10 +2,11 @@
 
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 use synapse_shard_relay::wire::{formats, values};
-use synapse_shard_relay::{Arguments, Bound, Columns, Problem, Sent, effects, sequences};
+use synapse_shard_relay::{Arguments, Columns, Problem, Sent, effects, sequences};
 use synapse_shard_sql::InsertRows;
 
 use crate::dispatcher::Turn;
+use crate::locate::wanted::kept;
 
 /// Connections keep the query for the default keys of so many rows prepared. It has nothing of the client's text.
 const KEPT_KEYS_MAX: usize = 4;
@@ -51,9 +52,7 @@ pub(super) fn evaluate(turn: &mut Turn<'_>, verdict: &Verdict, sql: &[u8], state
 
 /// Sends a query of ours that connections keep prepared.
 pub(super) fn ask_kept(turn: &mut Turn<'_>, sql: &str, values: &[&[u8]]) {
-    let id = blake3::hash(sql.as_bytes()).as_bytes().first_chunk().copied();
-    turn.binding
-        .ask_bound(&Bound::of(sql, values).kept_as(id.map(u128::from_le_bytes)));
+    turn.binding.ask_bound(&kept(sql, values));
 }
 
 /// Sends the query for the keys of the rows that are `missing`. `statement` is the client's.

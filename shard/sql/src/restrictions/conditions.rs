@@ -10,7 +10,10 @@ use pg_raw_parse::raw::{A_Expr_Kind, BoolExprType};
 use super::items::{Item, Scope};
 use super::{KeyRestrictions, Level, STEPS_MAX};
 use crate::tree::{conjuncts, equal_sides, is_equal_sign};
-use crate::{Key, Origin, are_colocated};
+use crate::{By, Key, KeyType, Origin, are_colocated};
+
+/// A column whose values lead to shards, and how these are read.
+type Column<'c> = (&'c str, KeyType);
 
 /// A `WHERE`, or the condition of a join.
 pub(super) struct Condition<'a> {
@@ -59,7 +62,10 @@ impl<'a> KeyRestrictions<'a> {
                     };
                     let keys = match self.is_joined(item, condition, level, &scope) {
                         true => Some(Vec::new()),
-                        false => self.keys_of(item, &condition.conjuncts, &scope),
+                        false => {
+                            let key = (&*table.sharded.key, table.sharded.key_type);
+                            self.keys_of((item, key), &condition.conjuncts, &scope)
+                        }
                     };
                     if let Some(keys) = keys {
                         self.keys.extend(keys);
@@ -72,28 +78,68 @@ impl<'a> KeyRestrictions<'a> {
         }
     }
 
+    /// Restricts one more table, by a condition whose rows a server can find. Returns false if there is none.
+    pub(super) fn seek(&mut self, level: &Level<'a>, outer: &Scope<'_, 'a>) -> bool {
+        let (tables, seeks) = (self.tables, self.seeking.is_some() && !self.tables.has_own_equality);
+        for condition in level.conditions.iter().rev().filter(|_| seeks) {
+            let scope = outer.inner(&level.items[condition.seen.clone()]);
+            for item in &level.items[condition.restricted.clone()] {
+                let Some(table) = item.table.filter(|_| !item.is_key_restricted.get()) else {
+                    continue;
+                };
+                let named = table.relation.relname().and_then(|name| tables.locators.get(name));
+                let mut locators = named.into_iter().flatten();
+                let found = locators.find_map(|locator| match &locator.by {
+                    _ if Some(&*locator.schema) != table.schema => None,
+                    By::Policy => Some((locator, Vec::new())),
+                    By::UniqueKey(column, of_type) | By::ForeignKey(column, of_type) => {
+                        let keys = self.keys_of((item, (column, *of_type)), &condition.conjuncts, &scope);
+                        keys.filter(|keys| !keys.is_empty()).map(|keys| (locator, keys))
+                    }
+                });
+                if let Some(((locator, keys), seeking)) = found.zip(self.seeking.as_mut()) {
+                    seeking.add(locator, keys, item.is_taken);
+                    self.key_restricted.insert(table.relation);
+                    item.is_key_restricted.set(true);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     fn may_go_on(&mut self) -> bool {
         self.steps += 1;
         self.steps < STEPS_MAX
     }
 
-    /// The values of the first conjunct that allows the item only some keys.
-    fn keys_of(&mut self, item: &Item<'a>, all: &[Node<'a>], scope: &Scope<'_, 'a>) -> Option<Vec<Key>> {
+    /// The values of the first conjunct that allows the item's column only some values.
+    fn keys_of(
+        &mut self,
+        column: (&Item<'a>, Column<'_>),
+        all: &[Node<'a>],
+        scope: &Scope<'_, 'a>,
+    ) -> Option<Vec<Key>> {
         all.iter().find_map(|conjunct| match conjunct {
             _ if !self.may_go_on() => None,
-            Node::A_Expr(comparison) if is_equal_sign(comparison.name()) => self.compared(item, comparison, scope),
+            Node::A_Expr(comparison) if is_equal_sign(comparison.name()) => self.compared(column, comparison, scope),
             Node::BoolExpr(joined) if joined.boolop == BoolExprType::OR_EXPR => {
-                let of_arm = |arm| self.deeper(|this| this.keys_of(item, &conjuncts(arm), scope));
+                let of_arm = |arm| self.deeper(|this| this.keys_of(column, &conjuncts(arm), scope));
                 Some(joined.args().iter().map(of_arm).collect::<Option<Vec<_>>>()?.concat())
             }
             _ => None,
         })
     }
 
-    fn compared(&self, item: &Item<'a>, comparison: &A_Expr, scope: &Scope<'_, 'a>) -> Option<Vec<Key>> {
-        let (table, left, right) = (item.table?.sharded, comparison.lexpr(), comparison.rexpr());
-        let is_key = |node| item.is_meant(&table.key, node, scope);
-        let key = |node| self.values.key(node, table.key_type, Origin::Compared);
+    fn compared(
+        &self,
+        (item, (column, key_type)): (&Item<'a>, Column<'_>),
+        comparison: &A_Expr,
+        scope: &Scope<'_, 'a>,
+    ) -> Option<Vec<Key>> {
+        let (left, right) = (comparison.lexpr(), comparison.rexpr());
+        let is_key = |node| item.is_meant(column, node, scope);
+        let key = |node| self.values.key(node, key_type, Origin::Compared);
         match comparison.kind {
             A_Expr_Kind::AEXPR_OP if is_key(left) => Some(vec![key(right)?]),
             A_Expr_Kind::AEXPR_OP if is_key(right) => Some(vec![key(left)?]),
@@ -106,7 +152,7 @@ impl<'a> KeyRestrictions<'a> {
                     .map(key)
                     .collect()
             }
-            A_Expr_Kind::AEXPR_OP_ANY if is_key(left) => self.values.array(right, table.key_type),
+            A_Expr_Kind::AEXPR_OP_ANY if is_key(left) => self.values.array(right, key_type),
             _ => None,
         }
     }

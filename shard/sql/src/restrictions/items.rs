@@ -20,6 +20,8 @@ pub(super) struct Item<'a> {
     pub(super) merged: Vec<&'a str>,
     /// Whether `NATURAL` may have done that with any.
     pub(super) is_natural: bool,
+    /// Whether the statement writes or locks its rows.
+    pub(super) is_taken: bool,
     pub(super) is_key_restricted: Cell<bool>,
 }
 
@@ -37,6 +39,7 @@ impl<'a> Item<'a> {
             table,
             merged: Vec::new(),
             is_natural: false,
+            is_taken: false,
             is_key_restricted: Cell::new(false),
         }
     }
