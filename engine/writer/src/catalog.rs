@@ -4,6 +4,7 @@ pub(crate) mod announce;
 mod locators;
 mod reach;
 mod routes;
+mod routines;
 pub(crate) mod versions;
 
 use std::sync::{Arc, Mutex};

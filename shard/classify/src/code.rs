@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use memchr::memmem;
 use synapse_shard_sql::{Token, TokenKind};
 
+use crate::body::Body;
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
 use crate::reach::{NAME_BYTES_MAX, key};
 use crate::{Leaves, Use};
@@ -28,6 +29,8 @@ pub struct Code {
     pub(crate) local_settings: BTreeSet<String>,
     /// The settings that [`Leaves::MAY_RESET`] is about. `None` for one whose name is computed.
     pub(crate) resettable: BTreeSet<Option<String>>,
+    /// What the grammar says that it names. Only footprints go by that.
+    pub(crate) body: Option<Body>,
 }
 
 impl Code {
@@ -92,6 +95,13 @@ impl Code {
     #[must_use]
     pub fn with(mut self, more: Leaves) -> Self {
         self.own |= more;
+        self
+    }
+
+    /// Adds what the grammar makes of its source.
+    #[must_use]
+    pub fn parsed(mut self, source: &str) -> Self {
+        self.body = Body::of(source);
         self
     }
 

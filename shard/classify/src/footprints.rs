@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
 
+use crate::body::Body;
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
 
@@ -16,6 +17,10 @@ pub struct Sources {
     pub cascades: Vec<(String, String)>,
     /// The functions that have declared that they use only the shard of the statement that runs them.
     pub declared: HashSet<String>,
+    /// The functions of triggers whose bodies show that.
+    pub(crate) proven: HashSet<String>,
+    /// The functions of triggers that can be deferred.
+    pub deferred: Vec<String>,
     /// The sharded tables that have a trigger with a transition table, each with that trigger's function.
     pub transitions: Vec<(String, String)>,
 }
@@ -27,6 +32,10 @@ struct Found {
     key_types: u8,
     /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
     has_reference: bool,
+    /// Whether more than a word shows that it uses a sharded table.
+    is_seen: bool,
+    /// Whether it may go on after its statement.
+    opens_cursor: bool,
     seed: Seed,
 }
 
@@ -46,6 +55,7 @@ impl Found {
         Found {
             footprint,
             key_types: 1 << key_type as u8,
+            is_seen: true,
             ..Found::default()
         }
     }
@@ -55,6 +65,8 @@ impl Found {
             footprint: self.footprint.and(other.footprint),
             key_types: self.key_types | other.key_types,
             has_reference: self.has_reference || other.has_reference,
+            is_seen: self.is_seen || other.is_seen,
+            opens_cursor: self.opens_cursor || other.opens_cursor,
             seed: self.seed.and(other.seed),
         }
     }
@@ -62,6 +74,7 @@ impl Found {
     /// Code that only uses the seed gets no footprint, which would say that it may read a table.
     fn note(mut self, how: Use, name: String, tables: &mut Tables) {
         let seed = std::mem::take(&mut self.seed);
+        (self.is_seen, self.opens_cursor) = (false, false);
         let (footprints, seeds) = match how {
             Use::Call => (&mut tables.calls, &mut tables.seeds.calls),
             Use::Read => (&mut tables.reads, &mut tables.seeds.reads),
@@ -78,17 +91,29 @@ impl Found {
 }
 
 impl Sources {
+    /// The functions that are known only by their words.
+    fn unread(&self) -> HashSet<&str> {
+        let is_source = |code: &Code| code.own.has(Leaves::USER_CODE) || code.own.has(Leaves::OPAQUE);
+        let functions = self.code.iter().filter(|(how, ..)| *how == Use::Call);
+        let unread = functions.filter(|(.., code)| code.body.is_none() && is_source(code));
+        unread.map(|(_, name, _)| name.as_str()).collect()
+    }
+
     /// Notes the footprints of all names, by the relations that the tables have.
     pub fn note_footprints(&self, tables: &mut Tables) {
         let (of_rows, mut open) = (footprints_of_rows(tables), Vec::new());
         let mut users = HashMap::<(Use, String), Vec<(Use, &str)>>::new();
         for (how, name, code) in &self.code {
-            open.push((*how, name.as_str(), own_footprint(code, &of_rows)));
+            let (own, uses) = match &code.body {
+                Some(body) => of_body(code, body, tables),
+                None => (own_footprint(code, &of_rows), Vec::from_iter(code.uses.iter().cloned())),
+            };
+            open.push((*how, name.as_str(), own));
             // Another cell would not keep it to the numbers that it has borrowed.
             if tables.loans.is_some() && draws_by_itself(code) {
                 open.push((*how, name.as_str(), Found::at(Footprint::MAIN)));
             }
-            for (used, word) in &code.uses {
+            for (used, word) in &uses {
                 for used in [*used].into_iter().chain((*used == Use::Write).then_some(Use::Read)) {
                     users.entry((used, word.clone())).or_default().push((*how, name));
                 }
@@ -100,7 +125,12 @@ impl Sources {
                 .any(|relation| relation.distribution == Distribution::Reference)
         };
         let references = tables.relations.iter().filter(|(_, relations)| is_reference(relations));
-        open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Footprint::BROADCASTS))));
+        let references = Vec::from_iter(references.map(|(name, _)| name.clone()));
+        open.extend(
+            references
+                .iter()
+                .map(|name| (Use::Write, name.as_str(), Found::at(Footprint::BROADCASTS))),
+        );
         let whole = Found::at(Footprint {
             has_transition_table: true,
             ..Footprint::default()
@@ -116,12 +146,15 @@ impl Sources {
                 .or_default()
                 .push((Use::Write, source));
         }
+        let unread = self.unread();
         let mut footprints = HashMap::<_, Found>::new();
         while let Some((how, name, mut more)) = open.pop() {
-            if how == Use::Call && self.declared.contains(name) {
+            let is_declared = how == Use::Call && self.declared.contains(name);
+            if is_declared || how == Use::Call && self.proven.contains(name) {
                 more.footprint.shards = more.footprint.shards.min(Shards::Own);
-                more.footprint.has_transition_table = false;
+                more.footprint.has_transition_table &= !is_declared;
             }
+            more.is_seen &= !(how == Use::Call && unread.contains(name));
             let before = footprints.get(&(how, name)).copied().unwrap_or_default();
             if before.and(more) != before {
                 footprints.insert((how, name), before.and(more));
@@ -129,19 +162,34 @@ impl Sources {
                 open.extend(users.map(|(how, user)| (*how, *user, more)));
             }
         }
-        // The text '5' has another shard than the number.
-        tables.arguments.retain(|function, argument| {
-            let used = footprints
-                .get(&(Use::Call, function.as_str()))
-                .map_or(0, |found| found.key_types);
-            used & !Found::of_sharded(argument.key_type).key_types == 0
-        });
-        let owned = footprints
-            .into_iter()
-            .map(|((how, name), found)| (how, name.to_owned(), found));
-        for (how, name, found) in Vec::from_iter(owned) {
-            found.note(how, name, tables);
+        conclude(footprints, tables);
+        // Any dynamic SQL may fire such a trigger, which runs when nobody watches.
+        let uses_all = |name: &String| tables.calls.get(name).is_some_and(|it| it.shards == Shards::All);
+        if self.deferred.iter().any(uses_all) {
+            tables.unread.clear();
         }
+    }
+}
+
+fn conclude(footprints: HashMap<(Use, &str), Found>, tables: &mut Tables) {
+    // The text '5' has another shard than the number.
+    tables.arguments.retain(|function, argument| {
+        let used = footprints
+            .get(&(Use::Call, function.as_str()))
+            .map_or(0, |found| found.key_types);
+        used & !Found::of_sharded(argument.key_type).key_types == 0
+    });
+    let uses_all = footprints
+        .iter()
+        .filter(|(_, found)| found.footprint.shards == Shards::All);
+    let (seen, unread): (Vec<_>, Vec<_>) = uses_all.partition(|(_, found)| found.is_seen || found.opens_cursor);
+    tables.unread = unread.iter().map(|((_, name), _)| (*name).to_owned()).collect();
+    for ((_, name), _) in seen {
+        tables.unread.remove(*name);
+    }
+    (tables.calls, tables.reads, tables.writes, tables.seeds) = Default::default();
+    for ((how, name), found) in footprints {
+        found.note(how, name.to_owned(), tables);
     }
 }
 
@@ -165,19 +213,57 @@ fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
     for (name, relations) in &tables.relations {
         let found = footprints.entry(key(name)).or_default();
         for relation in relations {
-            *found = found.and(match &relation.distribution {
-                Distribution::View => Found::default(),
-                Distribution::Reference => Found {
-                    has_reference: true,
-                    ..Found::default()
-                },
-                Distribution::Main => Found::at(Footprint::MAIN),
-                Distribution::Tenant => Found::of_sharded(KeyType::Text),
-                Distribution::Sharded(table) => Found::of_sharded(table.key_type),
-            });
+            *found = found.and(of_relation(relation));
         }
     }
     footprints
+}
+
+fn of_relation(relation: &Relation) -> Found {
+    match &relation.distribution {
+        Distribution::View => Found::default(),
+        Distribution::Reference => Found {
+            has_reference: true,
+            ..Found::default()
+        },
+        Distribution::Main => Found::at(Footprint::MAIN),
+        Distribution::Tenant => Found::of_sharded(KeyType::Text),
+        Distribution::Sharded(table) => Found::of_sharded(table.key_type),
+    }
+}
+
+/// What a body needs by itself, and the names whose code it runs. Its words count as calls too: the grammar takes some names of
+/// functions for key words.
+fn of_body(code: &Code, body: &Body, tables: &Tables) -> (Found, Vec<(Use, String)>) {
+    let mut uses = Vec::from_iter(code.uses.iter().filter(|(how, _)| *how == Use::Call).cloned());
+    uses.extend(body.calls.iter().map(|name| (Use::Call, key(name))));
+    let mut own = Found::at(if body.needs_main {
+        Footprint::MAIN
+    } else {
+        Footprint::default()
+    });
+    own = uses.iter().map(|(_, name)| of_built_in(name)).fold(own, Found::and);
+    for named in &body.relations {
+        let all = tables.relations.get(&named.name).into_iter().flatten();
+        let meant = all.filter(|relation| named.schema.as_ref().is_none_or(|schema| *schema == relation.schema));
+        own = meant.map(of_relation).fold(own, Found::and);
+        uses.push((if named.is_written { Use::Write } else { Use::Read }, key(&named.name)));
+    }
+    let fields = body.fields.iter().filter(|name| tables.row_functions.contains(*name));
+    let types = body.types.iter().filter(|name| !tables.relations.contains_key(*name));
+    uses.extend(
+        fields
+            .map(|name| (Use::Call, key(name)))
+            .chain(types.map(|name| (Use::Read, key(name)))),
+    );
+    (own, uses)
+}
+
+fn of_built_in(name: &str) -> Found {
+    Found {
+        seed: Seed::of_built_in(name),
+        ..Found::at(Footprint::of_built_in(name))
+    }
 }
 
 /// A column's default has the triggers of its table, and does not count.
@@ -204,11 +290,11 @@ fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
         has_transition_table: false,
     };
     let of_word = |(how, word): &(Use, String)| match how {
-        Use::Call => Found {
-            seed: Seed::of_built_in(word),
-            ..Found::at(Footprint::of_built_in(word))
-        },
+        Use::Call => of_built_in(word),
         Use::Read | Use::Write | Use::Implicit | Use::Login => of_rows.get(word).copied().unwrap_or_default(),
     };
-    code.uses.iter().map(of_word).fold(Found::at(own), Found::and)
+    Found {
+        opens_cursor: code.uses.iter().any(|(_, word)| word == "open"),
+        ..code.uses.iter().map(of_word).fold(Found::at(own), Found::and)
+    }
 }

@@ -13,6 +13,7 @@
 //!
 //! *Where to start.* [`Verdict`], then `judge`.
 
+mod body;
 mod cache;
 mod catalog;
 mod code;
@@ -22,6 +23,7 @@ mod footprints;
 mod judge;
 mod leaves;
 mod lookup;
+mod proofs;
 mod query;
 mod reach;
 mod released;
@@ -33,6 +35,7 @@ pub use code::Code;
 pub use fold::literals;
 pub use footprints::Sources;
 pub use leaves::Leaves;
+pub use proofs::{Input, Routine};
 pub use reach::{Reach, Use};
 pub use verdict::{Control, Effect, SessionEffect, Suspicion, Verdict};
 

@@ -144,7 +144,7 @@ impl Framing {
     }
 
     pub(crate) fn binds(&mut self, check: Option<&Check>) {
-        if check.is_some_and(|check| check.broadcast > Broadcast::Code) {
+        if check.is_some_and(|check| check.broadcast > Broadcast::Code || check.route.is_watched) {
             self.tag = HeldTag::Bound;
         }
     }
@@ -221,6 +221,18 @@ pub(crate) fn begin(
     }
     open_block(turn);
     Ok(changes)
+}
+
+/// A portal that is watched goes on. Its server has stopped counting if it was asked since the `Bind`.
+pub(crate) fn watch_again(turn: &mut Turn<'_>, verdict: &Verdict) {
+    let route = verdict
+        .route
+        .as_ref()
+        .filter(|route| route.is_watched && !turn.has_failed());
+    if let Some(call) = route.and_then(|route| turn.distributed().broadcasting.begin(Broadcast::Code, route)) {
+        turn.binding.run(&format!("SELECT {call}"));
+        turn.state.progress.framing.hold_tag(FromClient::Execute);
+    }
 }
 
 /// Afterwards only the coordinator commits the transaction.

@@ -33,7 +33,7 @@ pub(crate) const MISSED: &[u8] = b"57P97";
 const AWAIT_PARTS: &str = "SELECT synapse.await_all_parts() WHERE EXISTS (SELECT FROM pg_catalog.pg_prepared_xact())";
 /// Rows that are not found with so many lookups, or by so many attempts, are on their way.
 const TRIES_MAX: u8 = 3;
-/// So many statements of a transaction are not looked up again when it is repeated.
+/// So many reads of a transaction are not looked up again when it is repeated for its snapshots.
 const REMEMBERED_MAX: usize = 64;
 
 /// What a transaction knows of its lookups, over all its attempts.
@@ -117,7 +117,9 @@ fn begin(turn: &mut Turn<'_>, (located, verdict): (&Located, &Verdict), argument
     let guess = turn.state.guesses.as_ref().and_then(|all| wanted.guess(all));
     let routing = turn.routing();
     let is_first = matches!(routing.stage, Stage::Open | Stage::Redirected) && routing.distributed.first.is_none();
-    let is_hopeless = routing.lookups.misses >= TRIES_MAX || routing.lookups.in_all_cells.contains(&wanted.digest());
+    let is_repeated = routing.has_released && located.usage == Usage::Reads;
+    let is_hopeless =
+        routing.lookups.misses >= TRIES_MAX || is_repeated && routing.lookups.in_all_cells.contains(&wanted.digest());
     let unknown = Place {
         shards: ShardSet::EMPTY,
         count: wanted.count(),
@@ -160,6 +162,9 @@ impl Locating {
                 self.give_up(turn);
                 return Ok(None);
             };
+            if located.sought.iter().any(|sought| sought.is_deferrable) && may_have_written_elsewhere(turn, target) {
+                self.give_up(turn);
+            }
             match &mut self.step {
                 Step::InAllCells => return Ok(None),
                 Step::Found(since) => {
@@ -301,6 +306,11 @@ pub(crate) fn missed(turn: &mut Turn<'_>) -> Option<Problem> {
     }
     turn.binding.move_after_error();
     None
+}
+
+fn may_have_written_elsewhere(turn: &Turn<'_>, target: Target) -> bool {
+    let is_here = target == Target::Any || target == Target::Cell(turn.cell());
+    turn.state.first_branch().is_some() || turn.binding.relay.transaction.wrote && !is_here
 }
 
 fn needs_of(Place { shards, .. }: Place) -> Needs {

@@ -154,6 +154,9 @@ fn needs_types(statement: &Statement) -> bool {
 
 fn execute(turn: &mut Turn<'_>, body: &[u8]) -> Sent {
     let verdict = turn.binding.relay.transaction.portal(text(body).0).cloned();
+    if let Some(verdict) = &verdict {
+        broadcast::watch_again(turn, verdict);
+    }
     if verdict
         .as_ref()
         .is_some_and(|verdict| claims::begin(turn, verdict, None))

@@ -38,17 +38,17 @@ struct Resolver<'a> {
 pub(crate) fn resolve<'a>(statement: Node<'a>, facts: &'a Facts, tables: &'a Tables) -> Result<Model<'a>> {
     let model = Model::default();
     let mut resolver = Resolver { facts, tables, model };
-    sees_no_shard(IMPLICIT, Some(&tables.implicit))?;
+    sees_no_shard(tables, IMPLICIT, Some(&tables.implicit))?;
     let id = resolver.add_query(statement, Role::Other);
     resolver.query(id, &Scope::default())?;
     Ok(resolver.model)
 }
 
 /// The law **no unseen reader**.
-fn sees_no_shard(name: &str, footprint: Option<&Footprint>) -> Result<()> {
+fn sees_no_shard(tables: &Tables, name: &str, footprint: Option<&Footprint>) -> Result<()> {
     match footprint.map_or(Shards::None, |footprint| footprint.shards) {
         Shards::None => Ok(()),
-        Shards::Own | Shards::All => Err(Obstacle::Code(name.to_owned()).into()),
+        Shards::Own | Shards::All => Err(tables.obstacle_of(name).into()),
     }
 }
 

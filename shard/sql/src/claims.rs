@@ -119,11 +119,15 @@ impl<'a> Router<'a> {
         self.claims(relation, |_| true);
     }
 
-    /// Code may write any sharded table. It is believed to leave ids to the server.
+    /// Code may write any sharded table.
     pub(crate) fn claims_by_code(&mut self) {
         if let Some(all) = &self.tables.checked_keys {
             let has_given = all.values().flatten().any(|key| key.drawn.is_none());
-            let claims = if has_given { Claims::Given } else { Claims::IfKeysAreNew };
+            let claims = match has_given {
+                _ if self.tables.code_gives_ids && !all.is_empty() => Claims::All,
+                true => Claims::Given,
+                false => Claims::IfKeysAreNew,
+            };
             self.route.claims = self.route.claims.max(claims);
         }
     }

@@ -50,11 +50,16 @@ pub struct Text<'a> {
     pub literals: &'a [Range<usize>],
 }
 
+/// For a name in a function's body: the parameter that stands for it, counted from 0.
+pub type Variables<'a> = &'a dyn Fn(&[&str]) -> Option<usize>;
+
 /// Reads the values of one text.
 pub(crate) struct Values<'a> {
     pub(crate) text: Text<'a>,
     /// Whether a text with other literals might have another route.
     pub(crate) literals_matter: Cell<bool>,
+    /// `None` for a client's text.
+    pub(crate) variable: Option<Variables<'a>>,
 }
 
 impl Values<'_> {
@@ -65,6 +70,10 @@ impl Values<'_> {
         }
         let value = match node {
             Node::ParamRef(parameter) => Value::Parameter(usize::try_from(parameter.number - 1).ok()?),
+            Node::ColumnRef(name) => {
+                let (variable, names) = (self.variable?, name.fields().iter().map(Node::as_str));
+                Value::Parameter(variable(&names.collect::<Option<Vec<_>>>()?)?)
+            }
             Node::A_Const(constant) => {
                 let value = self.constant(constant, key_type);
                 if !matches!(value, Some(Value::Literal(_))) {

@@ -42,7 +42,7 @@ mod upsert;
 pub use broadcast::Broadcast;
 pub use claims::{ByName, CheckedKey, CheckedKeys, Claims, Upsert};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
-pub use keys::{Key, Origin, Text, Value};
+pub use keys::{Key, Origin, Text, Value, Variables};
 pub use lexer::{Token, TokenKind, tokens};
 pub use located::{By, Located, Locator, Locators, Sought, Usage};
 pub use obstacle::{IMPLICIT, Obstacle};

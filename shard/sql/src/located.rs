@@ -21,6 +21,8 @@ pub struct Locator {
     pub by: By,
     /// Gives one shard for each value that has a row. For a key it ends with the column, and a comparison has to follow.
     pub query: String,
+    /// Whether a transaction's own rows can lie elsewhere until it commits.
+    pub is_deferrable: bool,
 }
 
 /// What keeps some rows of a table in one shard.
@@ -52,6 +54,8 @@ pub struct Sought {
     pub query: String,
     /// None for a policy.
     pub keys: Vec<Key>,
+    /// [`Locator::is_deferrable`].
+    pub is_deferrable: bool,
 }
 
 /// What a statement does with the rows that it names. A later one asks more of their lookup.
@@ -99,8 +103,12 @@ impl Seeking {
             By::UniqueKey(..) | By::ForeignKey(..) if !is_taken => Usage::Reads,
             By::UniqueKey(..) | By::ForeignKey(..) | By::Policy => Usage::Takes,
         });
-        let query = locator.query.clone();
-        self.sought.push(Sought { query, keys });
+        let (query, is_deferrable) = (locator.query.clone(), locator.is_deferrable);
+        self.sought.push(Sought {
+            query,
+            keys,
+            is_deferrable,
+        });
     }
 
     /// `route` counts the sought tables as restricted.

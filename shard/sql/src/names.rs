@@ -11,7 +11,7 @@ use crate::restrictions::KeyRestrictions;
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
-use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, Seed, Shards, Value};
+use crate::{Argument, Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, Seed, Shards, Value};
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -174,19 +174,24 @@ impl Router<'_> {
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
         self.uses_seed(tables.seeds.of_call(name));
-        self.route.tenants.has_others |= tables.arguments.contains_key(name);
-        if let Some(argument) = tables.arguments.get(name) {
+        let arguments = tables.key_arguments(name);
+        self.route.tenants.has_others |= !arguments.is_empty();
+        let key = |argument: &Argument| {
             let value = call.args().iter().enumerate().find_map(|(at, value)| match value {
                 Node::NamedArgExpr(named) => (named.name() == Some(&argument.name)).then(|| named.arg()),
                 _ => (at == argument.position).then_some(value),
             });
-            if let Some(key) =
-                value.and_then(|argument_value| self.values.key(argument_value, argument.key_type, Origin::Compared))
-            {
-                self.route.keys.push(key);
-                footprint.shards = Shards::None;
-                self.claims_by_code();
-            }
+            self.values.key(value?, argument.key_type, Origin::Compared)
+        };
+        if let Some(keys) = arguments
+            .iter()
+            .map(key)
+            .collect::<Option<Vec<_>>>()
+            .filter(|keys| !keys.is_empty())
+        {
+            self.route.keys.extend(keys);
+            footprint.shards = Shards::None;
+            self.claims_by_code();
         }
         match name {
             "setval" => self.sets_sequence = true,
@@ -228,7 +233,10 @@ impl Router<'_> {
             // Dynamic SQL may use unsharded tables too.
             Shards::All => {
                 self.needs_main(name);
-                self.needs_all(Some(Obstacle::Code(name.to_owned())));
+                match self.tables.unread.contains(name) {
+                    true => self.unread = Some(name.to_owned()),
+                    false => self.needs_all(Some(self.tables.obstacle_of(name))),
+                }
             }
         }
     }

@@ -18,6 +18,8 @@ pub enum Obstacle {
     Ambiguous(String),
     /// The code behind this name may use any shard.
     Code(String),
+    /// The same, because of this function and statement.
+    Body(String, String),
     /// The text copies this table.
     Copy(String),
     /// An `ON CONFLICT` is about this unique key, which lacks this shard key.
@@ -43,6 +45,7 @@ impl Obstacle {
             Obstacle::OwnEquality => "the database has its own operator = for a type of shard keys".to_owned(),
             Obstacle::Ambiguous(name) => format!("{name} is the name of a sharded table, and of another relation"),
             Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
+            Obstacle::Body(name, cause) => format!("the code behind {name} may use any shard: {cause}"),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
             Obstacle::Upsert(index, key) => {
                 format!("ON CONFLICT would miss a row of {index} that has another {key}, and lies in another cell")
@@ -76,6 +79,9 @@ impl Obstacle {
                 .to_owned(),
             Obstacle::Code(_) => "Write its query into the statement. If a function needs only one shard key, \
                 say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]"
+                .to_owned(),
+            Obstacle::Body(..) => "Compare the shard key there with an argument, or with that of NEW. If the function keeps to one \
+                key in another way, say so in its source: -- synapse: one shard [by ARGUMENT]"
                 .to_owned(),
             Obstacle::Copy(_) => {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."

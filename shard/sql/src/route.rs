@@ -15,6 +15,7 @@ use crate::statements::{Does, Router};
 use crate::tree::offset;
 use crate::{
     Broadcast, ByName, Claims, Key, Located, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Upsert, Value,
+    Variables,
 };
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -41,6 +42,8 @@ pub struct Route {
     pub crossing: Option<Crossing>,
     /// What the text may change in all cells.
     pub broadcast: Broadcast,
+    /// Whether the text runs code that nobody has read. The server of `main` says afterwards if that has read sharded rows.
+    pub is_watched: bool,
     /// Of a text that changes all cells: the statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
     pub body: Option<Range<usize>>,
     /// Whether the text has a statement that each cell has to run by itself, outside of a transaction.
@@ -131,8 +134,22 @@ impl Route {
         if tree.len() > 1 && text.sql.contains(char::REPLACEMENT_CHARACTER) {
             return Route::unparsed();
         }
+        Route::of_values(tree, text, tables, None)
+    }
+
+    /// The route of a statement of a function. Its variables count as parameters.
+    #[must_use]
+    pub fn of_body(tree: &StmtList, sql: &str, tables: &Tables, variables: Variables<'_>) -> Self {
+        Route::of_values(tree, Text { sql, literals: &[] }, Some(tables), Some(variables))
+    }
+
+    fn of_values(tree: &StmtList, text: Text<'_>, tables: Option<&Tables>, variable: Option<Variables<'_>>) -> Self {
         let literals_matter = Cell::new(tree.len() > 1);
-        let values = Values { text, literals_matter };
+        let values = Values {
+            text,
+            literals_matter,
+            variable,
+        };
         let mut route = Route::read(tree, &values, tables, None).0;
         let has_locators = tables.is_some_and(|tables| !tables.locators.is_empty());
         if has_locators && route.obstacle.is_some() && route.is_lone && tree.stmts().all(Seeking::suits) {
@@ -187,6 +204,7 @@ impl Route {
                 Does::UsesRows | Does::Other => {}
             }
         }
+        router.watch(tree.stmts().next().filter(|_| tree.len() == 1));
         router.place_broadcast();
         // A block may write anything, and a schema change may make a key for the rows that are there.
         if router.route.broadcast >= Broadcast::Block && router.tables.checked_keys.is_some() {

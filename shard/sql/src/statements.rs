@@ -8,7 +8,7 @@ use crate::broadcast::{is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
 use crate::located::Seeking;
 use crate::tables::Resolved;
-use crate::tree::is_temporary;
+use crate::tree::{is_temporary, with_clause};
 use crate::{Broadcast, Claims, Distribution, Obstacle, Route, Tables};
 
 /// `AccessShareLock` of `lockdefs.h`.
@@ -26,6 +26,8 @@ pub(crate) struct Router<'a> {
     pub(crate) sets_sequence: bool,
     /// Code that the present statement runs, and that uses the rows of that statement's keys.
     pub(crate) needs_a_key: Option<String>,
+    /// A name whose code may use any shard, because the grammar has not read it.
+    pub(crate) unread: Option<String>,
     /// `None` unless a table counts as restricted whose rows a server can find.
     pub(crate) seeking: Option<Seeking>,
 }
@@ -47,6 +49,7 @@ impl<'a> Router<'a> {
             has_tenant: false,
             sets_sequence: false,
             needs_a_key: None,
+            unread: None,
             seeking: None,
         }
     }
@@ -72,6 +75,19 @@ impl<'a> Router<'a> {
     pub(crate) fn broadcasts(&mut self, what: Broadcast, name: &str) {
         self.needs_main(name);
         self.route.broadcast = self.route.broadcast.max(what);
+    }
+
+    /// The server counts the scans of sharded tables, so it can watch only a statement that has none of its own.
+    pub(crate) fn watch(&mut self, only: Option<Node<'_>>) {
+        let Some(name) = self.unread.take() else { return };
+        let has_no_shard = self.keys() == 0 && self.route.tenants.names.is_empty() && self.route.obstacle.is_none();
+        // Nothing watches the caller of a function.
+        if has_no_shard && only.and_then(with_clause).is_some() && self.values.variable.is_none() {
+            self.route.is_watched = true;
+            self.broadcasts(Broadcast::Code, &name);
+        } else {
+            self.needs_all(Some(Obstacle::Code(name)));
+        }
     }
 
     /// A statement with a key stays in its cell. If its code does change all cells, the server refuses that.

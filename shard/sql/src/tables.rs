@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, CheckedKeys, Locators, Seeds, Timed, TimedColumns};
+use crate::{Broadcast, CheckedKeys, Locators, Obstacle, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -52,7 +52,7 @@ pub struct Tables {
     pub implicit: Footprint,
     /// The functions that can be written as a column of a row.
     pub row_functions: HashSet<String>,
-    /// The functions that have declared an argument as their shard key.
+    /// The functions that have one argument as their shard key.
     pub arguments: HashMap<String, Argument>,
     /// Whether the application has its own `=` for a type of shard keys. No equality proves anything then.
     pub has_own_equality: bool,
@@ -71,6 +71,18 @@ pub struct Tables {
     /// How rows are found without their shard key.
     #[serde(deserialize_with = "if_sent")]
     pub locators: Locators,
+    /// The functions that have several arguments as shard keys. [`Tables::arguments`] lacks them.
+    #[serde(deserialize_with = "if_sent")]
+    pub several_arguments: HashMap<String, Vec<Argument>>,
+    /// The names whose code may use any shard only because the grammar cannot read it, as with dynamic SQL.
+    #[serde(deserialize_with = "if_sent")]
+    pub unread: HashSet<String>,
+    /// For some names whose code may use any shard: the function and the statement that do.
+    #[serde(deserialize_with = "if_sent")]
+    pub causes: HashMap<String, String>,
+    /// Whether some function may give a value to a unique column that a server would fill.
+    #[serde(deserialize_with = "if_sent")]
+    pub code_gives_ids: bool,
 }
 
 /// What a route needs to know of the sequences that cells share.
@@ -290,6 +302,22 @@ impl Tables {
             .flat_map(|(_, columns)| columns)
             .filter(is_in_all)
             .collect()
+    }
+
+    /// The arguments that are the shard keys of a function.
+    #[must_use]
+    pub fn key_arguments(&self, function: &str) -> &[Argument] {
+        let several = || self.several_arguments.get(function).map_or(&[][..], Vec::as_slice);
+        self.arguments.get(function).map_or_else(several, std::slice::from_ref)
+    }
+
+    /// Why a statement needs all shards that runs the code behind this name.
+    #[must_use]
+    pub fn obstacle_of(&self, name: &str) -> Obstacle {
+        match self.causes.get(name) {
+            Some(cause) => Obstacle::Body(name.to_owned(), cause.clone()),
+            None => Obstacle::Code(name.to_owned()),
+        }
     }
 
     /// `None` unless all tables that this name can mean are alike.

@@ -23,6 +23,14 @@ async fn a_row_is_found_by_a_unique_key_a_foreign_key_or_a_policy() {
     );
 }
 
+#[tokio::test]
+async fn code_runs_where_the_statements_of_its_body_would() {
+    let shard = SHARD.replace("late, remark, secret", "event, slug");
+    let cluster = three_cells(include_str!("code.sql"), &shard).await;
+    let wrong = transcript(&cluster, include_str!("code.txt")).await;
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
 async fn a_row_that_changes_its_cell_in_one_transaction_is_never_missed(cluster: &Cluster) {
     let mut writer = cluster.client("n1").await;
     writer.value("INSERT INTO project VALUES (60, 1)").await;

@@ -211,7 +211,7 @@ BEGIN
     ELSIF synapse.noted('scans', NULL) <> synapse.count_scans() THEN
         RAISE feature_not_supported USING
             MESSAGE = 'the statement has read a sharded table, and cell main has only some of its rows',
-            HINT = 'Give each shard key a statement of its own, outside of DO. '
+            HINT = 'Give each shard key a statement of its own, outside of DO and dynamic SQL. '
                    'If the table has a new name, commit that first.';
     END IF;
 END $$;

@@ -36,7 +36,8 @@ BEGIN
                             CASE WHEN bool_and(value IS NOT NULL) FILTER (WHERE polpermissive)
                                       AND count(DISTINCT value) FILTER (WHERE polpermissive) = 1
                                  THEN min(value) FILTER (WHERE polpermissive) END)
-              FROM pg_policy, pg_get_expr(polqual, polrelid) AS condition, concat('(', quote_ident(p_key), ' = ') AS start,
+              FROM pg_policy, pg_get_expr(polqual, polrelid) AS condition,
+                   concat('(', quote_ident(p_key), ' = ') AS start,
                    substring(CASE WHEN starts_with(condition, start) THEN substr(condition, length(start) + 1) END,
                              '^(\(?(?:NULLIF\()?current_setting\(''[\w.]+''::text(?:, (?:true|false))?\)'
                              '(?:, ''''::text\))?(?:\)::(?:smallint|integer|bigint|uuid))?)\)$') AS value

@@ -26,11 +26,11 @@ const LOCATORS: &str = "
           FROM synapse.checked_keys k JOIN pg_index ON indexrelid = k.index JOIN columns c ON (c.oid, attnum) = (indrelid, indkey[0])
          WHERE indnkeyatts = 1 AND indpred IS NULL AND indisvalid AND indclass[0] < 16384 AND indcollation[0] = attcollation
            AND of_type IS NOT NULL)
-    SELECT relname::text, nspname::text, attname::text, of_type, query, false AS is_foreign FROM own
+    SELECT relname::text, nspname::text, attname::text, of_type, query, false AS is_foreign, false AS is_deferrable FROM own
     UNION ALL
-    SELECT c.relname::text, c.nspname::text, c.attname::text, c.of_type, query, true
+    SELECT c.relname::text, c.nspname::text, c.attname::text, c.of_type, query, true, condeferrable
       FROM pg_constraint, unnest(conkey, confkey) AS pair (referring, referred), columns c, own p
-     WHERE contype = 'f' AND convalidated AND NOT condeferrable AND conparentid = 0
+     WHERE contype = 'f' AND convalidated AND conparentid = 0
        AND (c.oid, c.attnum, p.oid, p.attnum) = (conrelid, referring, confrelid, referred)
        AND (c.of_type, c.nspname, c.relowner, c.relacl::text) IS NOT DISTINCT FROM (p.of_type, p.nspname, p.relowner, p.relacl)
        AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey) AND attnum <> referring AND NOT attnotnull)
@@ -38,9 +38,9 @@ const LOCATORS: &str = "
     SELECT relname::text, nspname::text, NULL, NULL,
            format('SELECT synapse.shard_of((%1$s)::%2$s) WHERE pg_catalog.row_security_active(%3$L::pg_catalog.regclass) '
                   'AND synapse.key_of_policies(%3$L, %4$L) OPERATOR(pg_catalog.=) %1$L',
-                  value, key_type, format('%I.%I', nspname, relname), shard_key), false
+                  value, key_type, format('%I.%I', nspname, relname), shard_key), false, false
       FROM sharded, synapse.key_of_policies(oid, shard_key) AS value WHERE relrowsecurity AND value IS NOT NULL
-    ORDER BY 1, 2, 6, 3";
+    ORDER BY 1, 2, 6, 7, 3";
 
 /// A table's own keys come before its foreign keys.
 pub(super) async fn read(session: &Client) -> Result<Locators, Error> {
@@ -51,10 +51,13 @@ pub(super) async fn read(session: &Client) -> Result<Locators, Error> {
             (Some(column), Some(of_type), true) => By::ForeignKey(column, of_type),
             _ => By::Policy,
         };
-        let (schema, query) = (row.try_get(1)?, row.try_get(4)?);
-        all.entry(row.try_get(0)?)
-            .or_default()
-            .push(Locator { schema, by, query });
+        let (schema, query, is_deferrable) = (row.try_get(1)?, row.try_get(4)?, row.try_get(6)?);
+        all.entry(row.try_get(0)?).or_default().push(Locator {
+            schema,
+            by,
+            query,
+            is_deferrable,
+        });
     }
     Ok(all)
 }

@@ -10,7 +10,7 @@ use synapse_shard_sql::{
 };
 use tokio_postgres::{Client, Row};
 
-use crate::catalog::{locators, reach};
+use crate::catalog::{locators, reach, routines};
 use crate::error::Error;
 use crate::sequences::lender::LENDS;
 
@@ -142,9 +142,11 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
             _ => {}
         }
     }
+    let routines = routines::read(session).await?;
+    sources.deferred = routines::deferred(session).await?;
     reach::off_thread(move || {
-        add(&mut sources, &code)?;
-        sources.note_footprints(&mut tables);
+        add(&mut sources, &code, &tables)?;
+        sources.note_proven_footprints(&routines, &mut tables);
         if !temporary.is_empty() {
             place_temporary(&mut tables, sources, &temporary)?;
         }
@@ -186,10 +188,20 @@ async fn loans(session: &Client) -> Result<Option<Loans>, Error> {
     Ok(Some(loans))
 }
 
-fn add(sources: &mut Sources, rows: &[Row]) -> Result<(), Error> {
+fn add(sources: &mut Sources, rows: &[Row], tables: &Tables) -> Result<(), Error> {
+    let mut relations = tables.relations.values().flatten();
+    let has_shards = relations.any(|it| !matches!(it.distribution, Distribution::Main | Distribution::View));
     for row in rows {
         match (row.try_get("how")?, row.try_get("kind")?) {
             ("write", "write") => sources.cascades.push((row.try_get("name")?, row.try_get("what")?)),
+            // A function takes or returns a table's row.
+            ("call", "read") if tables.relations.contains_key(row.try_get::<_, &str>("what")?) => {}
+            ("call", "source") if has_shards => {
+                let (how, name, code) = reach::code(row)?;
+                sources
+                    .code
+                    .push((how, name, code.parsed(row.try_get("what").unwrap_or_default())));
+            }
             _ => sources.code.push(reach::code(row)?),
         }
     }
@@ -199,10 +211,11 @@ fn add(sources: &mut Sources, rows: &[Row]) -> Result<(), Error> {
 /// Only the temporary names get a place. Any word of a lasting function could be such a name, and any role can create one.
 fn place_temporary(tables: &mut Tables, mut sources: Sources, temporary: &[Row]) -> Result<(), Error> {
     let mut all = tables.clone();
-    add(&mut sources, temporary)?;
+    add(&mut sources, temporary, tables)?;
     sources.note_footprints(&mut all);
     for row in temporary {
         let name: &str = row.try_get("name")?;
+        tables.unread.extend(all.unread.take(name));
         match reach::way(row.try_get("how")?) {
             Use::Call => {
                 tables.calls.extend(all.calls.remove_entry(name));

@@ -4,12 +4,20 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use synapse_shard_sql::{Argument, Broadcast, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, Value};
+use synapse_shard_sql::{
+    Argument, Broadcast, By, Distribution, ForeignKey, KeyType, Locator, Relation, Sharded, Tables, Value,
+};
 
-use crate::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use, literals};
+use crate::{Cache, Catalog, Code, Freshness, Input, Leaves, Lexing, Routine, Sources, Use, literals};
 
 /// `a`, `e` and `f` are sharded by `k`, and `f.a` refers to `a.id`. `s` has a text as its key. `u` is not sharded, and `r` is a reference table.
 fn cache(freshness: Freshness) -> Cache {
+    let (mut tables, sources) = schema();
+    sources.note_footprints(&mut tables);
+    cache_of(tables, freshness)
+}
+
+fn schema() -> (Tables, Sources) {
     let sharded = |key_type, refers: bool| {
         let to_a = ForeignKey {
             table: ("public".to_owned(), "a".to_owned()),
@@ -74,7 +82,10 @@ fn cache(freshness: Freshness) -> Cache {
         .map(|name| (name.to_owned(), argument.clone()))
         .into();
     tables.row_functions.insert("counts".to_owned());
-    sources.note_footprints(&mut tables);
+    (tables, sources)
+}
+
+fn cache_of(tables: Tables, freshness: Freshness) -> Cache {
     let (mut catalog, mut cache) = (Catalog::default(), Cache::default());
     catalog.tables = Some(tables);
     cache.follow(1, || (Arc::new(catalog), freshness));
@@ -113,6 +124,88 @@ fn a_statement_has_the_keys_that_its_conditions_prove() {
         wrong.extend((got != wanted.trim()).then(|| format!("{line}, not {got}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The route of a statement that runs this source: as the function `f`, or else as a trigger of the table `f`.
+fn route_with(name: &str, source: &str) -> String {
+    let ((mut tables, mut sources), of_f) = (schema(), ("public".to_owned(), "f".to_owned()));
+    let input = |name: &str| Input {
+        name: name.to_owned(),
+        key_type: Some(KeyType::Integer),
+        is_column: name == "k",
+    };
+    let mut routine = Routine {
+        name: name.to_owned(),
+        source: source.to_owned(),
+        ..Routine::default()
+    };
+    sources.cascades.clear();
+    let code = Code::scan(source).with(Leaves::USER_CODE).parsed(source);
+    sources.code.push((Use::Call, name.to_owned(), code));
+    for (table, by) in [
+        ("a", By::UniqueKey("id".to_owned(), KeyType::Integer)),
+        ("f", By::ForeignKey("a".to_owned(), KeyType::Integer)),
+    ] {
+        let (schema, query) = (of_f.0.clone(), "a.id".to_owned());
+        tables.locators.insert(
+            table.to_owned(),
+            vec![Locator {
+                schema,
+                by,
+                query,
+                is_deferrable: false,
+            }],
+        );
+    }
+    sources
+        .declared
+        .extend(source.contains("one shard").then(|| name.to_owned()));
+    let by_p = Argument {
+        name: "p".to_owned(),
+        position: 0,
+        key_type: KeyType::Integer,
+    };
+    tables
+        .arguments
+        .extend(source.contains("by p").then(|| (name.to_owned(), by_p)));
+    let sql = if name == "f" {
+        routine.inputs = ["p", "k"].map(input).into();
+        "SELECT f(1, 2)"
+    } else {
+        routine.tables.push(of_f);
+        sources
+            .code
+            .push((Use::Write, "f".to_owned(), Code::using(Use::Call, name)));
+        "INSERT INTO f VALUES (1, 7)"
+    };
+    sources.note_proven_footprints(&[routine], &mut tables);
+    route(&mut cache_of(tables, Freshness::Current), sql)
+}
+
+#[test]
+fn a_function_needs_what_the_statements_of_its_body_need() {
+    let mut wrong = Vec::new();
+    for line in include_str!("bodies.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        let (case, wanted) = line.rsplit_once("=>").unwrap();
+        let (name, source) = case.split_once(": ").unwrap();
+        let got = route_with(name, source);
+        wrong.extend((got != wanted.trim()).then(|| format!("{line}, not {got}")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+proptest::proptest! {
+    /// No server would take most of these sources. The table of their first statement counts all the same.
+    #[test]
+    fn no_shuffled_source_hides_a_table(picks in proptest::collection::vec(proptest::num::usize::ANY, 0..24)) {
+        let words = Vec::from_iter(include_str!("bodies.txt").split_whitespace());
+        let source = Vec::from_iter(picks.iter().map(|at| words[at % words.len()])).join(" ");
+        let route = route_with("f", &format!("BEGIN PERFORM FROM a; {source}"));
+        proptest::prop_assert!(source.contains("by p") || ["Body", "Code", "main Code"].contains(&&*route), "{route}");
+    }
 }
 
 #[test]

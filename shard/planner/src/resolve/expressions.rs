@@ -74,7 +74,7 @@ impl<'a> Resolver<'a> {
                     .reads
                     .get(name)
                     .filter(|_| !self.tables.relations.contains_key(name));
-                sees_no_shard(name, footprint)?;
+                sees_no_shard(self.tables, name, footprint)?;
             }
             Node::A_Indirection(value) => {
                 for name in value.indirection().iter().filter_map(Node::as_str) {
@@ -95,14 +95,14 @@ impl<'a> Resolver<'a> {
     pub(super) fn may_call(&mut self, id: QueryId, name: &str) -> Result<()> {
         self.note(id, Trait::Odd);
         self.note(id, Trait::Unsteady);
-        sees_no_shard(name, self.tables.calls.get(name))
+        sees_no_shard(self.tables, name, self.tables.calls.get(name))
     }
 
     fn call(&mut self, id: QueryId, call: &FuncCall) -> Result<bool> {
         let name = function_name(call);
         let function = self.facts.function(name);
-        sees_no_shard(name, self.tables.calls.get(name))?;
-        sees_no_shard(name, Some(&Footprint::of_built_in(name)))?;
+        sees_no_shard(self.tables, name, self.tables.calls.get(name))?;
+        sees_no_shard(self.tables, name, Some(&Footprint::of_built_in(name)))?;
         let looks_like_one =
             call.agg_star || call.agg_distinct || call.agg_within_group || !call.agg_order().is_empty();
         let is_aggregate = call.over().is_none() && (looks_like_one || function.aggregates == Aggregates::All);

@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, FuncCall, JoinExpr, RangeVar};
 use synapse_shard_sql::tree::{conjuncts, function_name};
-use synapse_shard_sql::{JoinSide, Obstacle, Shards};
+use synapse_shard_sql::{JoinSide, Shards};
 
 use super::names::{Entry, Scope, uses};
 use super::{Resolver, sees_no_shard};
@@ -53,7 +53,7 @@ impl<'a> Resolver<'a> {
                 || is_sharded && footprint.main
                 || !is_sharded && footprint.shards == Shards::Own
         }) {
-            return Err(Obstacle::Code(table.name.clone()).into());
+            return Err(self.tables.obstacle_of(&table.name).into());
         }
         Ok(self.add_item(item, target.alias(), entries))
     }
@@ -154,9 +154,9 @@ impl<'a> Resolver<'a> {
         match table.storage {
             // A view's text is read instead.
             Storage::View { .. } | Storage::Catalog => {}
-            Storage::Main => sees_no_shard(&table.name, footprint)?,
+            Storage::Main => sees_no_shard(self.tables, &table.name, footprint)?,
             Storage::Reference | Storage::Sharded { .. } | Storage::Tenant { .. } => {
-                sees_no_shard(&table.name, footprint)?;
+                sees_no_shard(self.tables, &table.name, footprint)?;
                 let what = format!(
                     "the code behind {} needs cell main, and the statement needs others",
                     table.name
