@@ -33,7 +33,7 @@ const FUNCTIONS: [(&str, Redirects); 4] = [
 const BEFORE_VALUE: &str = "all and asymmetric between both by case distinct else escape for from having ilike in join lateral \
     leading like not on or placing returning select symmetric then to trailing variadic when where zone";
 
-/// A range of a text, and what is to stand there.
+/// A byte range of a text, and its replacement.
 type Edit = (Range<usize>, Vec<u8>);
 
 /// Some of these functions.
@@ -45,7 +45,7 @@ pub struct Redirects(u8);
 pub struct Redirected {
     /// The new text.
     pub sql: Vec<u8>,
-    /// What was replaced in the client's text, and the length of what stands there now.
+    /// Each replaced range of the client's text, with the length of its replacement.
     edits: Vec<(Range<usize>, usize)>,
 }
 
