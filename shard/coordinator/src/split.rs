@@ -305,56 +305,6 @@ impl Splitting {
         turn.binding.drain()
     }
 
-    /// One server draws the ids, if the cells would each draw their own.
-    fn draw_ids(&mut self, turn: &mut Turn<'_>) -> Sent {
-        let (cells, in_main) = (by_cells(turn, self.shards()), ids::are_in_main_only(turn, self.route()));
-        let is_drawn = cells.len() > 1 || in_main || self.drawing.is_some();
-        let (ids, drawn): (Vec<_>, Vec<_>) = match is_drawn && !keys::reads_and_draws(&self.verdict) {
-            true => self.split().ids(&self.sql, self.keys.len()).into_iter().unzip(),
-            false => Default::default(),
-        };
-        if !ids.is_empty() {
-            if self.drawing.is_none() {
-                // A statement about the last row is to find its id in `currval`.
-                let last = self.keys.last().and_then(|(shard, _)| *shard);
-                let last = last.filter(|_| matches!(self.last_draw, LastDraw::Row) && !in_main);
-                let of_last = last.and_then(|last| cell_of(turn, ShardSet::from_iter([last])));
-                let cell = of_last.unwrap_or(turn.cell());
-                let borrows = |shards: &ShardSet| cell_of(turn, *shards).is_none_or(|it| it != cell && !it.is_main());
-                self.drawing = Some((cell, cells.into_iter().rev().filter(borrows).collect()));
-            }
-            self.go_to_drawing_cell(turn)?;
-            let of_table = (self.split().table.as_str(), drawn);
-            ids::draw(turn, &self.verdict, of_table, &self.arguments(&self.sql))?;
-            self.ids = ids;
-            if matches!(self.last_draw, LastDraw::Row) {
-                self.last_draw = LastDraw::Key;
-            }
-        }
-        self.step = SplitStep::Numbered;
-        turn.binding.drain()
-    }
-
-    /// It visits the cells that borrow before.
-    fn go_to_drawing_cell(&mut self, turn: &mut Turn<'_>) -> Sent {
-        while let Some((cell, others)) = &self.drawing {
-            let Some(shards) = others.last() else {
-                let own = (self.shards().iter()).filter(|it| cell_of(turn, ShardSet::from_iter([*it])) == Some(*cell));
-                let own = ShardSet::from_iter(own);
-                return match own == ShardSet::EMPTY {
-                    true => ids::go_where_sequences_are(turn, &self.verdict),
-                    false => self.go_to(turn, own),
-                };
-            };
-            self.go_to(turn, *shards)?;
-            ids::expect(turn, &self.split().table);
-            if let Some((_, others)) = &mut self.drawing {
-                others.pop();
-            }
-        }
-        Ok(())
-    }
-
     /// The server in use gives its times, if the cells would each put in their own.
     fn ask_for_times(&mut self, turn: &mut Turn<'_>) -> Sent {
         self.step = SplitStep::Timed;
