@@ -1,5 +1,6 @@
-//! `shard`, and the commands of `table` that change a table's kind.
+//! `shard`.
 
+pub(crate) mod kinds;
 mod moving;
 mod rebalancing;
 
@@ -7,15 +8,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::ensure;
-use clap::{Args, Subcommand};
-use serde_json::json;
+use clap::Subcommand;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{bytes, row, table};
-use synapse_shard_tables::{Kind, Location, Plan, ShardSize, Sizes, TableKind};
+use synapse_shard_tables::{Location, ShardSize, Sizes};
 
-use crate::api::{Reach, escaped, read};
-use crate::exit::{Exit, Failure};
+use crate::api::{Reach, escaped};
+use crate::exit::Exit;
 pub(crate) use rebalancing::rebalance;
 
 /// A plan may join whole tables.
@@ -85,111 +84,6 @@ impl Shard {
         }
         Ok(Exit::Done)
     }
-}
-
-/// Tables that get a new kind.
-#[derive(Args)]
-pub(crate) struct Tables {
-    /// The tables, with or without their schemas
-    #[arg(value_name = "TABLE", required = true)]
-    names: Vec<String>,
-    /// Make the change on all nodes
-    #[arg(long)]
-    confirm: bool,
-}
-
-impl Tables {
-    pub(crate) fn shard(
-        &self,
-        by: Option<&str>,
-        per_cell: bool,
-        reach: &Reach,
-        output: Output,
-    ) -> anyhow::Result<Exit> {
-        let sharded = |name: &String| {
-            let (table, key) = name
-                .rsplit_once(':')
-                .or(by.map(|by| (name.as_str(), by)))
-                .ok_or_else(|| {
-                    Failure::new(Exit::Usage, format!("table {name:?} has no shard key"))
-                        .hint("add --by COLUMN, or name it as TABLE:COLUMN")
-                })?;
-            Ok(TableKind {
-                table: table.to_owned(),
-                kind: Kind::Sharded,
-                shard_key: Some(key.to_owned()),
-                per_cell,
-                by_schema: false,
-            })
-        };
-        let tables: Result<Vec<_>, Failure> = self.names.iter().map(sharded).collect();
-        self.send(&tables?, reach, output)
-    }
-
-    pub(crate) fn make(&self, kind: Kind, by_schema: bool, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-        let tables = self.names.iter().map(|table| TableKind {
-            table: table.clone(),
-            kind,
-            shard_key: None,
-            per_cell: false,
-            by_schema,
-        });
-        self.send(&Vec::from_iter(tables), reach, output)
-    }
-
-    fn send(&self, tables: &[TableKind], reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-        let (request, mut body) = (json!({ "tables": tables, "confirm": self.confirm }), String::new());
-        reach
-            .changing("/v1/tables/kind", &request)?
-            .follow(SCAN_TIMEOUT, |line| {
-                body.push_str(&line);
-                true
-            })?;
-        let plan: Plan = read(&body)?;
-        output.pass(&body, || text(&plan))?;
-        let obstacles = plan.obstacles.len();
-        ensure!(
-            plan.done && obstacles == 0,
-            Failure::not_done("nothing was changed", obstacles)
-        );
-        Ok(Exit::Done)
-    }
-}
-
-fn text(plan: &Plan) -> String {
-    let what = if plan.tables.iter().all(|it| it.by_schema) {
-        "SCHEMA"
-    } else {
-        "TABLE"
-    };
-    let rows = plan.tables.iter().map(|it| row([&it.table, &it.to_string()]));
-    let mut parts = vec![table([what, if plan.done { "IS NOW" } else { "WOULD BE" }], rows)];
-    if plan.tables.iter().any(|it| it.kind == Kind::Sharded) {
-        parts.push(shards(&plan.sizes, false));
-        let notes = plan
-            .checked_foreign_keys
-            .iter()
-            .map(|key| format!("note: foreign key {key} lacks the shard key, so a trigger checks each new row\n"));
-        let order = plan.shared_sequences.first().map(|name| {
-            format!(
-                "note: the ids of two tenants follow time only within a second; for exact order: \
-                 COMMENT ON SEQUENCE {name} IS 'synapse: exact order'\n"
-            )
-        });
-        let ranges = plan.ranged_sequences.iter().map(|name| {
-            format!(
-                "note: sequence {name} has a CACHE, cycles or descends, so its numbers will be huge outside of main\n"
-            )
-        });
-        parts.push(notes.chain(order).chain(ranges).collect());
-    }
-    let obstacles = plan
-        .obstacles
-        .iter()
-        .map(|it| format!("obstacle: {}\n  hint: {}\n", it.why, it.hint));
-    parts.push(obstacles.collect());
-    parts.retain(|part| !part.is_empty());
-    parts.join("\n")
 }
 
 fn cells(sizes: &Sizes) -> String {

@@ -10,7 +10,7 @@ use synapse_shard_tables::{Kind, TableKind};
 
 use crate::api::Reach;
 use crate::exit::Exit;
-use crate::shard::Tables;
+use crate::shard::kinds::{Sharding, Tables};
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
 
@@ -34,19 +34,7 @@ pub(crate) enum Table {
         foreign_keys: Option<String>,
     },
     /// Divide tables into shards by a column or by their schema; without --confirm only print the plan, with every obstacle
-    Shard {
-        #[command(flatten)]
-        tables: Tables,
-        /// The shard key. A table that has it under another name is given as TABLE:COLUMN
-        #[arg(long, value_name = "COLUMN")]
-        by: Option<String>,
-        /// Accept unique and exclusion constraints that hold in each cell only
-        #[arg(long)]
-        per_cell: bool,
-        /// The names are schemas. Each is a tenant, whose present and future tables share one shard
-        #[arg(long, conflicts_with_all = ["by", "per_cell"])]
-        by_schema: bool,
-    },
+    Shard(Sharding),
     /// Keep tables whole in every cell, so that sharded tables may refer to them; without --confirm only print the plan
     Reference(Tables),
     /// Make sharded or reference tables ordinary ones again; without --confirm only print the plan
@@ -80,10 +68,7 @@ impl Table {
                 output.pass(&body, || text(&tables))?;
                 Ok(Exit::Done)
             }
-            Table::Shard { tables, by_schema, .. } if by_schema => tables.make(Kind::Sharded, true, reach, output),
-            Table::Shard {
-                tables, by, per_cell, ..
-            } => tables.shard(by.as_deref(), per_cell, reach, output),
+            Table::Shard(sharding) => sharding.run(reach, output),
             Table::Reference(tables) => tables.make(Kind::Reference, false, reach, output),
             Table::Unshard { tables, by_schema } => tables.make(Kind::Unsharded, by_schema, reach, output),
             Table::Set {

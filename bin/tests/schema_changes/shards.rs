@@ -115,7 +115,7 @@ async fn a_peers_rows_count_and_a_node_that_was_down_catches_up() {
     cluster.stop("n2", What::Engine).await;
     has(
         &refusal(&cluster.app("n2").await, "UPDATE items SET customer_id = 2").await,
-        "0A000",
+        "23503",
     );
 }
 

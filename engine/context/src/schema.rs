@@ -249,6 +249,8 @@ pub enum Question {
     Shards,
     /// Whether each turn of this node that it has noted is over, and applied there. Version 0.1.0 does not know this question.
     Vouch(Origin),
+    /// Whether it can have children, and sharded tables with NULLs or without a key. Version 0.2.0 does not know this question.
+    Children,
 }
 
 /// The reply to a [`Question`].

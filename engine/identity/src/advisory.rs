@@ -88,6 +88,12 @@ locks! {
     }
     // The key has some bits of a unique value that the transaction has claimed (`shard/claims.sql`).
     claim = 1_400_456_221 {}
+    // Shared by a transaction that writes rows which it has looked up, and held by one whose rows leave the cell
+    // (`shard/departures.sql`). The key has five bits of their shard.
+    departure = 1_400_456_222 {
+        // Shared by a write of all cells.
+        any_departure = 32,
+    }
 
     provisional = 1_937_337_968 {
         // Shared by a provisional transaction for as long as it can still commit (`endpoint.sql`).

@@ -11,7 +11,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_setup::HAS_KINDS;
+use synapse_engine_setup::{HAS_CHILDREN, HAS_KINDS};
 use synapse_wal_retry::poll;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
@@ -35,7 +35,8 @@ impl Changes {
         Box::pin(async move {
             match question {
                 Question::Stance => self.stance().await,
-                Question::Shards => self.can_shard().await,
+                Question::Shards => self.can_shard(HAS_KINDS).await,
+                Question::Children => self.can_shard(HAS_CHILDREN).await,
                 Question::Roles(roles) => self.has_roles(&roles).await,
                 Question::Idle(_)
                 | Question::Fence(..)
@@ -67,8 +68,8 @@ impl Changes {
         Ok(Reply::Done(None))
     }
 
-    async fn can_shard(&self) -> Result<Reply, Error> {
-        Ok(match self.session().await?.query_opt(HAS_KINDS, &[]).await? {
+    async fn can_shard(&self, has_schema: &str) -> Result<Reply, Error> {
+        Ok(match self.session().await?.query_opt(has_schema, &[]).await? {
             Some(_) => Reply::Done(None),
             None => Reply::Never(obstacle::no_shards(
                 self.shared.me.node,

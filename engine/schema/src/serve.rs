@@ -27,8 +27,8 @@ const REQUEST: &str = "SELECT digest, pid, xid, first, \
     (SELECT coalesce(json_agg(json_build_object('digest', role::int8, 'name', rolname, \
                      'statement', 'CREATE ROLE ' || quote_ident(rolname) || CASE WHEN rolcanlogin THEN ' LOGIN;' ELSE ';' END)), '[]')::text \
        FROM unnest(roles) AS role LEFT JOIN pg_roles ON synapse.role_digest(rolname) = role), \
-    to_regclass('synapse.kinds') = ANY (writers) IS TRUE, 'synapse.ddl_count'::regclass = ANY (writers) IS TRUE \
-    FROM synapse.ddl_request() WHERE xid IS NOT NULL";
+    to_regclass('synapse.kinds') = ANY (writers) IS TRUE, 'synapse.ddl_count'::regclass = ANY (writers) IS TRUE, \
+    to_regclass('synapse.changed_keys') = ANY (writers) IS TRUE FROM synapse.ddl_request() WHERE xid IS NOT NULL";
 /// Whether the request still waits, and whether a session of the daemon waits for it, also by way of others.
 /// Two waits mean nothing: a gate's anchor waits for all sessions of the daemon, and a turn does not wait for a job's last step.
 const WATCH: &str = "WITH RECURSIVE waiting AS ( \
@@ -56,6 +56,8 @@ pub(crate) struct Wanted {
     pub(crate) roles: Vec<Role>,
     /// Whether it changes the kind of a table.
     pub(crate) shards: bool,
+    /// Whether it gives a table a kind that version 0.2.0 does not know.
+    pub(crate) children: bool,
     /// Whether it asks to commit. The tables are those that it has written.
     pub(crate) commits: bool,
 }
@@ -129,6 +131,7 @@ impl Changes {
             roles: serde_json::from_str(row.try_get(5)?).map_err(unreadable)?,
             shards: row.try_get(6)?,
             commits: row.try_get(7)?,
+            children: row.try_get(8)?,
         })
     }
 

@@ -96,6 +96,9 @@ impl Changes {
         for node in self.shared.nodes().into_iter().filter(|_| wanted.shards) {
             self.require_shards(node).await?;
         }
+        for node in self.shared.nodes().into_iter().filter(|_| wanted.children) {
+            self.require(node, Question::Children).await?;
+        }
         if !wanted.tables.is_empty() {
             let mut round = Round::fencing(me, present);
             while let Some((node, reply)) = self.advance(&mut round, wanted).await {
@@ -107,8 +110,12 @@ impl Changes {
 
     /// Fails unless the node can have sharded tables.
     pub fn require_shards(&self, node: NodeId) -> BoxFuture<'_, Result<(), Obstacle>> {
+        self.require(node, Question::Shards)
+    }
+
+    fn require(&self, node: NodeId, question: Question) -> BoxFuture<'_, Result<(), Obstacle>> {
         Box::pin(async move {
-            let answer = ask_one(&self.shared, node, Request::SchemaChange(Question::Shards));
+            let answer = ask_one(&self.shared, node, Request::SchemaChange(question));
             match timeout(ANSWER_MAX, answer).await {
                 Ok(Ok(Answer::SchemaChange(Reply::Done(_)))) => Ok(()),
                 Ok(Ok(Answer::SchemaChange(Reply::Never(obstacle)))) => Err(obstacle),

@@ -147,6 +147,11 @@ BEGIN
     FOREACH v_view IN ARRAY v_left LOOP
         EXECUTE format('REFRESH MATERIALIZED VIEW %s WITH NO DATA', v_view);
         INSERT INTO synapse.stale_views VALUES (v_view, 'failed') ON CONFLICT (view) DO UPDATE SET why = 'failed';
+        -- It stays without data until its next REFRESH, which only main gets.
+        IF synapse.needs_other_cells(v_view) THEN
+            v_left := array_remove(v_left, v_view);
+            DELETE FROM synapse.stale_views WHERE view = v_view AND NOT synapse.is_main();
+        END IF;
     END LOOP;
     WHILE cardinality(v_left) <> v_had LOOP
         v_had := cardinality(v_left);

@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 24] = [
+const SHARDS: [&str; 29] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -75,12 +75,17 @@ const SHARDS: [&str; 24] = [
     include_str!("../sql/shard/lend.sql"),
     include_str!("../sql/shard/borrow.sql"),
     include_str!("../sql/shard/draws.sql"),
+    include_str!("../sql/shard/changed.sql"),
     include_str!("../sql/shard/queries.sql"),
+    include_str!("../sql/shard/sizes.sql"),
+    include_str!("../sql/shard/views.sql"),
     include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/claims.sql"),
     include_str!("../sql/shard/keys.sql"),
     include_str!("../sql/shard/lookups.sql"),
+    include_str!("../sql/shard/children.sql"),
     include_str!("../sql/shard/guard.sql"),
+    include_str!("../sql/shard/departures.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
     include_str!("../sql/shard/order.sql"),
@@ -90,7 +95,8 @@ const SHARDS: [&str; 24] = [
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
 /// A further part of [`FACTS`].
 const KIND_FACTS: &str = "UNION ALL SELECT object, 'kind', concat_ws(' ', upper(kind), 'BY ' || quote_ident(shard_key), \
-    CASE WHEN tenant IS NOT NULL THEN 'BY SCHEMA' END, CASE WHEN per_cell THEN 'PER CELL' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
+    CASE WHEN tenant IS NOT NULL THEN 'BY SCHEMA' END, CASE WHEN per_cell THEN 'PER CELL' END, \
+    CASE WHEN form ~ 'child' THEN 'AS A CHILD' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
 /// Keeps all of this out of `pg_dump`.
 const DUMP: &str = include_str!("../sql/dump.sql");
 /// What a restored server does before it is detached.
@@ -153,6 +159,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.end_recall, synapse.await_borrowers, synapse.loan_requests, synapse.take_loan, synapse.answer_borrowers, \
     synapse.end_blocks, synapse.hear_setval, synapse.wanted_spares, synapse.replace_spares, synapse.use_spare, \
     synapse.give_up_spares, synapse.holds_in_all_cells, synapse.is_per_cell, synapse.sweep_claims, \
+    synapse.spell_shard, synapse.followed_key, synapse.key_type_of, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
 
@@ -226,6 +233,8 @@ pub fn all_facts(with_kinds: bool) -> String {
 
 /// Returns a row if the database can have sharded tables. One that version 0.1.0 has set up cannot.
 pub const HAS_KINDS: &str = "SELECT WHERE to_regclass('synapse.kinds') IS NOT NULL";
+/// Gives a row if the schema lets a table follow a foreign key. That of version 0.2.0 does not.
+pub const HAS_CHILDREN: &str = "SELECT WHERE to_regclass('synapse.changed_keys') IS NOT NULL";
 
 #[cfg(test)]
 mod tests {

@@ -70,14 +70,17 @@ impl Subset {
         digest.map_err(Error::doing("digest rows"))
     }
 
-    /// Inserts rows that are in COPY's text format. It replaces none.
+    /// Inserts rows that are in COPY's text format. It replaces none. `filter` is SQL about bare columns, without a subquery.
     ///
     /// # Errors
     /// What the server says.
-    pub async fn insert(&self, client: &Client, rows: Bytes) -> Result<()> {
+    pub async fn insert(&self, client: &Client, rows: Bytes, filter: Option<&str>) -> Result<()> {
         let doing = Error::doing("copy rows in");
         act_as_owner(client, &self.table, Until::Commit).await?;
-        let sink = client.copy_in(&render::copy_in(&self.table, &self.columns)).await;
+        let filter = filter.map(|filter| format!(" WHERE {filter}")).unwrap_or_default();
+        let sink = client
+            .copy_in(&(render::copy_in(&self.table, &self.columns) + &filter))
+            .await;
         let mut sink = std::pin::pin!(sink.map_err(doing)?);
         sink.as_mut().feed(rows).await.map_err(doing)?;
         sink.finish().await.map_err(doing)?;
@@ -93,6 +96,34 @@ impl Subset {
         let parameters = typed(&arrays, Type::TEXT_ARRAY);
         let sql = self.delete_sql(client).await?;
         self.write(client, &sql, &parameters).await.map(drop)
+    }
+
+    /// For a table without a key: deletes one equal row for each of these, as far as there is one. It reads the whole table.
+    ///
+    /// # Errors
+    /// What the server says.
+    pub async fn delete_equal(&self, client: &Client, rows: &[Vec<Option<Bytes>>]) -> Result<()> {
+        let array = |at: usize| TextArray(rows.iter().map(|row| row.get(at)?.as_deref()).collect());
+        let arrays = Vec::from_iter((0..self.columns.len()).map(array));
+        let value = |(at, id): (usize, &ColumnId)| format!("u.c{at}::{}", cast_type(&self.table.at(*id).type_sql));
+        let values = Vec::from_iter(self.columns.iter().enumerate().map(value)).join(", ");
+        // With IS TRUE the subquery is hashed, whatever joins the planner may use.
+        let sql = format!(
+            "WITH synapse_wanted (line, count) AS MATERIALIZED (\
+                 SELECT ROW({values})::text COLLATE \"C\", count(*)::int4 FROM {} GROUP BY 1), \
+             synapse_found (place, line) AS MATERIALIZED (SELECT ctid, {line} {} AND ({line} IN (SELECT line FROM synapse_wanted)) IS TRUE) \
+             DELETE FROM ONLY {} WHERE ctid = ANY (ARRAY(\
+                 SELECT unnest((array_agg(place) FILTER (WHERE place IS NOT NULL))[:max(count)]) \
+                   FROM (SELECT place, line, NULL::int4 AS count FROM synapse_found \
+                         UNION ALL SELECT NULL, line, count FROM synapse_wanted) AS lines GROUP BY line))",
+            render::rows(self.columns.len(), false),
+            self.from(),
+            relation(&self.table),
+            line = format_args!("ROW({})::text COLLATE \"C\"", self.list()),
+        );
+        self.write(client, &sql, &typed(&arrays, Type::TEXT_ARRAY))
+            .await
+            .map(drop)
     }
 
     /// Gives a row new values, and returns whether it exists. A column without an entry keeps its value.

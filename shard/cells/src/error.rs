@@ -191,6 +191,8 @@ pub enum ChangeError {
     KeyUnreadable(String),
     #[error("the stream lacks the key of a row of {0}")]
     KeyMissing(String),
+    #[error("one transaction has changed more than 64 MB of the rows of child tables")]
+    TooManyChildren,
 }
 
 impl Error {

@@ -29,6 +29,8 @@ pub(crate) struct Sharded {
     pub(crate) layout: Arc<Layout>,
     /// Its rows of the moving shards.
     pub(crate) rows: Subset,
+    /// For a child that moves: which of the rows in its stream are of those shards.
+    pub(crate) has_parent: Option<String>,
     definition: String,
 }
 
@@ -59,12 +61,16 @@ impl Tables {
     pub(crate) async fn of_transaction(shared: &Shared, session: &Client) -> Result<Self, Error> {
         session.batch_execute("RESET ROLE; SET LOCAL search_path = pg_catalog; SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on").await?;
         let catalog = synapse_engine_setup::catalog_of(session, None, &exclusions(shared)).await?;
-        Self::of(session, &TableCatalog::new(catalog, &shared.numbers), ShardSet::ALL, "").await
+        let mut tables = Self::of(session, &TableCatalog::new(catalog, &shared.numbers), ShardSet::ALL, "").await?;
+        tables.0.values_mut().for_each(|table| table.has_parent = None);
+        Ok(tables)
     }
 
     async fn of(session: &Client, catalog: &TableCatalog, shards: ShardSet, condition: &str) -> Result<Self, Error> {
         let sql = format!(
-            "SELECT relation::text, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {KINDS} {condition}"
+            "SELECT relation::text, nspname::text, relname::text, shard_key::text, key_type, synapse.spell_shard(relation, 't'), \
+                    CASE WHEN follows THEN format('synapse.%s_shard(%I::pg_catalog.%s, false)', guard, shard_key, replace(key_type, 'bigint', 'int8')) END \
+             {KINDS} {condition}"
         );
         let rows = session.query_typed(&sql, &[]).await?;
         let tables = rows
@@ -113,31 +119,37 @@ impl Sharded {
         let key = Vec::from_iter(table.key.iter().map(|id| table.at(*id).name.as_str()));
         let (shard_key, key_type): (Option<&str>, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
         let hashed = |name| Ok::<_, Error>((place(name)?, key_type.and_then(KeyType::named).ok_or_else(unfit)?));
+        let (shard, of_parent): (Option<&str>, Option<&str>) = (row.try_get(5)?, row.try_get(6)?);
         let layout = Layout {
+            // A child's expression has that of its parent within it.
+            depth: of_parent
+                .and(shard)
+                .map_or(0, |shard| shard.matches(" LIMIT 1)").count().max(1)),
             columns: types.keys().map(ToString::to_string).collect(),
             key: key.iter().map(|name| place(name)).collect::<Result<_, _>>()?,
             shard_key: shard_key.map(hashed).transpose()?,
             name: name.clone(),
         };
-        layout.key.first().ok_or_else(unfit)?;
         let columns = Vec::from_iter(types.iter().map(|(name, of)| format!("{name} {of}"))).join(", ");
-        let condition = match row.try_get::<_, Option<&str>>(5)?.zip(key_type) {
+        let bit = |shard: &str| format!("pg_catalog.get_bit(B'{}', {shard})", shards.bits());
+        let condition = match (shard, of_parent) {
+            // A move copies and deletes parents and children in any order, so a row without a parent is one of its own.
+            (Some(shard), Some(_)) => format!("{} IS DISTINCT FROM 0", bit(shard)),
             // With `= 1` the planner would expect half a percent of the rows.
-            Some((column, key_type)) => format!(
-                "get_bit(B'{}', synapse.shard_of(t.{column}::pg_catalog.{})) <> 0",
-                shards.bits(),
-                key_type.replace("bigint", "int8")
-            ),
-            None => "true".to_owned(),
+            (Some(shard), None) => format!("{} <> 0", bit(shard)),
+            (None, _) if shard_key.is_some() => return Err(unfit()),
+            (None, _) => "true".to_owned(),
         };
         let ids = types.keys().filter_map(|name| table.column(name));
         Ok(Sharded {
             name: [row.try_get(1)?, row.try_get(2)?],
             layout: Arc::new(layout),
             rows: Subset::new(Arc::clone(table), ids.collect(), condition),
+            has_parent: of_parent.map(|shard| format!("{} = 1", bit(shard))),
             definition: format!(
-                "{name} ({columns}) with the key ({}), sharded by {}",
+                "{name} ({columns}) with the key ({}), sharded by {}{}",
                 key.join(", "),
+                of_parent.map_or("", |_| "the parent in "),
                 shard_key.unwrap_or("its schema")
             ),
         })

@@ -228,6 +228,10 @@ fn of_relation(relation: &Relation) -> Found {
         },
         Distribution::Main => Found::at(Footprint::MAIN),
         Distribution::Tenant => Found::of_sharded(KeyType::Text),
+        Distribution::Sharded(table) if table.is_child() => Found {
+            key_types: 0,
+            ..Found::of_sharded(table.key_type)
+        },
         Distribution::Sharded(table) => Found::of_sharded(table.key_type),
     }
 }

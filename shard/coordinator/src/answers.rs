@@ -10,7 +10,7 @@ use crate::coordinator::Task;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::routing::{Misroute, shards_have_moved};
 use crate::split::copy;
-use crate::{broadcast, commit, locate};
+use crate::{broadcast, commit, departures, locate};
 
 /// The SQLSTATE of `synapse.enter` and of the guard.
 pub(crate) const WRONG_CELL: &[u8] = b"57P99";
@@ -35,7 +35,7 @@ pub(crate) fn takes_error(turn: &mut Turn<'_>, error: Response<'_>) -> bool {
             return true;
         };
         Some(problem)
-    } else if repeats_after_prepared(turn, error) {
+    } else if repeats_after_prepared(turn, error) || departures::repeats(turn, error) {
         return true;
     } else {
         None

@@ -33,11 +33,16 @@ pub(crate) const LOCK_BROADCASTS: &str = concat!(
     WHERE pg_catalog.cardinality(synapse.other_cells()) OPERATOR(pg_catalog.>) 0"
 );
 
+/// A further column for a batch. A rollback leaves the last answer, which only makes statements take the longer way.
+const MEANINGS: &str = ", pg_catalog.current_setting('synapse.ddl_meanings', true)";
+
 /// What a transaction has done to all cells.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasting {
     most: Broadcast,
     due: Due,
+    /// Whether `main` has said that the catalogue's names or code no longer hold for it.
+    pub(crate) has_new_meanings: bool,
 }
 
 /// Whether `main` may have changes that the other cells lack.
@@ -123,7 +128,12 @@ impl Broadcasting {
             Due::No if is_last => "SET CONSTRAINTS ALL IMMEDIATE; ",
             Due::No | Due::Watched => "",
         };
-        format!("{before}SELECT * FROM synapse.take_broadcast({is_last})")
+        let meanings = if self.most >= Broadcast::Block && !is_last {
+            MEANINGS
+        } else {
+            ""
+        };
+        format!("{before}SELECT *{meanings} FROM synapse.take_broadcast({is_last})")
     }
 }
 

@@ -110,6 +110,10 @@ pub(crate) fn guard<'a>(turn: &mut Turn<'_>, check: &'a Check, before: Before) -
     if let Some(guard) = guard_of_route(turn, check, Before::Statement) {
         turn.binding.run_guard(&guard);
     }
+    if !rows.is_behind {
+        let lock = turn.distributed().departures.lock(check.shards);
+        turn.binding.run_bound(&lock);
+    }
     if rows.is_before {
         turn.binding.run_bound(&rows.guard);
     }

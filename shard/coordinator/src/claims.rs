@@ -13,14 +13,19 @@ use synapse_shard_router::Schema;
 use synapse_shard_sql::Claims;
 
 use crate::branches::Branches;
-use crate::branches::ask::{Failure, refusal};
-use crate::broadcast;
+use crate::branches::ask::Failure;
 use crate::claims::search::Search;
+use crate::departures::Forecast;
 use crate::dispatcher::Turn;
-use crate::distributed::sync;
+use crate::distributed::Distributed;
+use crate::others::Stop;
 use crate::port::{Cells, Connection, Node, YIELDED};
+use crate::split::parents;
+use crate::{broadcast, departures};
 
 const TAKE: &str = "SELECT * FROM synapse.take_claims()";
+const LET_DEPART: &str = "SELECT pg_catalog.set_config('synapse.ddl_claims', 'all', true), \
+    pg_catalog.set_config('synapse.ddl_departures', 'on', true)";
 const SAVE: &str = "SAVEPOINT synapse_upsert";
 const UNDO: &str = "ROLLBACK TO synapse_upsert";
 const RELEASE: &str = "RELEASE synapse_upsert";
@@ -36,6 +41,8 @@ pub(crate) struct Claiming {
     /// The cells that have run a text with several statements. A rollback to a savepoint within it brings its claims back.
     of_texts: BTreeSet<CellName>,
     on_conflict: OnConflict,
+    /// Whether the statement is a load into a child.
+    offers_rows: bool,
 }
 
 /// What becomes of an `INSERT` whose value another cell has.
@@ -81,12 +88,14 @@ impl Claiming {
 /// The statement by which a server notes the claims of the next one.
 fn wanted(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
     let route = verdict.route.as_ref()?;
+    let may_depart = turn.distributed().departures.forecast != Forecast::No && verdict.effect == Effect::Write;
     match route.claims {
-        Claims::None => None,
+        Claims::None if !may_depart => None,
         _ if !matches!(verdict.effect, Effect::Write | Effect::Utility) || route.each_cell => None,
         _ if turn.has_failed() || turn.binding.backend.is_reader() => None,
+        _ if may_depart => Some(LET_DEPART),
         Claims::IfKeysAreNew if turn.distributed().broadcasting.schema() == Schema::Known => None,
-        Claims::Given => Some("SET LOCAL synapse.ddl_claims = 'given'"),
+        Claims::None | Claims::Given => Some("SET LOCAL synapse.ddl_claims = 'given'"),
         Claims::IfKeysAreNew | Claims::All => Some("SET LOCAL synapse.ddl_claims = 'all'"),
     }
 }
@@ -99,14 +108,21 @@ pub(crate) fn lacks_setting(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdi
 pub(crate) fn setting(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
     let (sql, route) = wanted(turn, verdict).zip(verdict.route.as_ref())?;
     let is_upsert = route.upsert.is_some() || route.by_name.executes && turn.state.has_prepared_upsert;
-    let (cell, claiming) = (turn.cell(), &mut turn.distributed().claiming);
+    let (
+        cell,
+        Distributed {
+            claiming, departures, ..
+        },
+    ) = (turn.cell(), turn.distributed());
+    let lets_depart = sql == LET_DEPART && departures.expect_in(cell);
+    claiming.offers_rows = route.offers_rows;
     claiming.of_texts.extend((!route.is_lone).then_some(cell));
     claiming.on_conflict = if is_upsert {
         OnConflict::IsRefused
     } else {
         OnConflict::Fails
     };
-    claiming.due.insert(cell).then_some(sql)
+    (claiming.due.insert(cell) || lets_depart).then_some(sql)
 }
 
 /// A statement is about to be sent to the branch in use. Returns whether its command tag has to wait for [`check`].
@@ -130,27 +146,31 @@ pub(crate) fn begin(turn: &mut Turn<'_>, verdict: &Verdict, on_conflict: Option<
 
 /// [`Task::Claims`](crate::coordinator::Task::Claims).
 pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
-    let (here, was_alone) = (
-        branches.connections.active_cell(),
-        branches.state().first_branch().is_none(),
-    );
-    branches.park();
+    let (here, stop) = (branches.connections.active_cell(), Stop::park(branches));
     let outcome = match branches.distributed().claiming.on_conflict {
         OnConflict::Fails | OnConflict::IsRefused => check(branches).await,
         OnConflict::IsUndone => check_upsert(branches, here).await,
     };
-    let refusal = refusal(outcome)?;
-    branches.connections.activate(here);
-    branches.resume();
-    if was_alone {
-        sync::stay_alone(&mut branches.turn());
-    }
+    let refusal = stop.resume(branches, outcome)?;
     broadcast::go_on(&mut branches.turn(), refusal);
     Ok(())
 }
 
-/// Has the other cells search for all claims of the last statement. The transaction is parked.
+/// Ends the last statement in the other cells: they search for its claims, and get the rows that it has sent off. The transaction is
+/// parked.
 pub(crate) async fn check(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    if std::mem::take(&mut branches.distributed().claiming.offers_rows) {
+        let cells = branches.distributed().claiming.due.clone();
+        parents::compare_sums(branches, &cells).await?;
+    }
+    search_for_all(branches).await?;
+    let targets = Box::pin(departures::deliver(branches)).await?;
+    let claiming = &mut branches.distributed().claiming;
+    (claiming.due, claiming.on_conflict) = (targets, OnConflict::Fails);
+    search_for_all(branches).await
+}
+
+async fn search_for_all(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
     while let Some(cell) = branches.distributed().claiming.due.pop_first() {
         match search_for(branches, cell).await? {
             Upserted::Stands => {}
@@ -179,7 +199,7 @@ async fn check_upsert(branches: &mut Branches<'_, impl Cells>, cell: CellName) -
     branches.put(cell, &Bound::of(RELEASE, &[]))?;
     branches.answer(cell, Keep::Nothing).await?;
     branches.state().progress.upserted = Some(upserted);
-    Ok(())
+    check(branches).await
 }
 
 /// Takes the claims of one cell, batch by batch.

@@ -14,7 +14,7 @@ use crate::locate::wanted::Wanted;
 use crate::multi_cell::retries::SnapshotRetries;
 use crate::multi_cell::{Query, run};
 use crate::port::{Cells, Host};
-use crate::split::copy;
+use crate::split::{copy, parents};
 use crate::{broadcast, claims, commit, constraints, each_cell, locate, one_cell};
 
 /// Work on a transaction's connections. The client's message stays where it is meanwhile, and is tried again afterwards.
@@ -36,6 +36,8 @@ pub(crate) enum Task {
     Claims,
     /// They look for the rows of the next statement.
     Locate(Wanted),
+    /// They look for the parents of its new rows.
+    Parents,
     /// The other cells run the next statement, each on a connection of its own.
     EachCell(Maintenance),
     MultiCellQuery(Query),
@@ -201,6 +203,7 @@ async fn carry_out(branches: &mut Branches<'_, impl Cells>, task: Task) -> Resul
         Task::Broadcast => broadcast::run(branches).await,
         Task::Claims => Box::pin(claims::run(branches)).await,
         Task::Locate(wanted) => Box::pin(locate::search::run(branches, &wanted)).await,
+        Task::Parents => Box::pin(parents::run(branches)).await,
         Task::EachCell(work) => each_cell::run(branches, &work).await,
         Task::MultiCellQuery(query) => Box::pin(run::query(branches, query)).await,
         Task::Fetch(portal, limit) => Box::pin(run::fetch(branches, portal, limit)).await,

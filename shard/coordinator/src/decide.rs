@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use derive_more::From;
 use synapse_shard_classify::Verdict;
-use synapse_shard_map::{Found, ShardSet};
+use synapse_shard_map::{Found, Needs, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
 use synapse_shard_relay::wire::{formats, values};
 use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Step};
-use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Target, Values};
+use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Schema, Target, Values};
 use synapse_shard_sql::{Broadcast, Obstacle, Route};
 
 use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
-use crate::{broadcast, each_cell, locate, multi_cell, one_cell, search_path, seed};
+use crate::{broadcast, departures, each_cell, locate, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -65,8 +65,13 @@ fn run(
     if route.needs_block {
         require_block(turn)?;
     }
+    departures::refuse_joins(turn, &route)?;
     search_path::know(turn, &route)?;
     multi_cell::expect_reads(turn, &route)?;
+    if verdict.is_some() && needs_plan(turn, &route)? {
+        turn.distributed().departures.forecast = departures::Forecast::No;
+        return Ok(Routed::MultiCellQuery);
+    }
     let (values, mut by_names, mut rows) = (
         values_of(turn.binding.relay, arguments),
         turn.state.path.needs(&route),
@@ -88,6 +93,7 @@ fn run(
         turn.state.map.as_ref().expect("only a session with a map is routed"),
         schema,
     );
+    departures::forecast(turn, &route, &values, needs, &decision);
     let placed = match seed::check(turn, &route, decision) {
         Decision::OneCell(Target::Cell(cell)) if !cell.is_main() && ids::are_in_main_only(turn, &route) => {
             return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
@@ -125,6 +131,23 @@ fn run(
             turn.binding.drain().map(|()| Routed::Whole(None))
         }
     }
+}
+
+/// Whether a statement may need several cells although its route names none of them.
+fn needs_plan(turn: &mut Turn<'_>, route: &Route) -> Result<bool, Stalled> {
+    let has_changed = turn.distributed().broadcasting.schema() == Schema::Changed;
+    let is_query = route.crossing.is_some() && route.tenants.names.is_empty() && route.broadcast < Broadcast::Block;
+    let may_need = is_query && (route.asks_size || has_changed && route.has_tables);
+    // A final query has had its plan.
+    if !may_need || turn.state.progress.multi_cell.is_some() || !turn.state.has_moved_shards() {
+        return Ok(false);
+    }
+    // Only then does the endpoint know what the last statement has changed.
+    let shards = ShardSet::ALL;
+    broadcast::await_followers(turn, Needs { main: false, shards })?;
+    let is_dump = turn.binding.relay.reported("application_name") == Some(b"pg_dump");
+    let asks_size = route.asks_size && route.broadcast == Broadcast::None && !is_dump;
+    Ok(asks_size || route.has_tables && turn.distributed().broadcasting.has_new_meanings)
 }
 
 /// Why a statement does not go on in the present cell.

@@ -20,7 +20,7 @@ use crate::decide::is_utf8;
 use crate::distributed::Distributed;
 use crate::locate::{Guesses, Locating};
 use crate::multi_cell::Answered;
-use crate::routing::{Isolation, Misroute, Routing, too_late_for_cell};
+use crate::routing::{EVERYTHING, Isolation, Misroute, Routing, too_late_for_cell};
 use crate::search_path::SearchPath;
 use crate::split::Splitting;
 use crate::split::copy::Copying;
@@ -233,6 +233,11 @@ impl Dispatcher {
     /// Who has these.
     pub(crate) fn find(&self, needs: Needs) -> Found {
         self.map.as_ref().map_or(Found::Unknown, |map| map.find(needs))
+    }
+
+    /// Whether another cell than `main` may have shards.
+    pub(crate) fn has_moved_shards(&self) -> bool {
+        self.find(EVERYTHING) != Found::Cell(CellName::MAIN)
     }
 
     /// The first snapshot of the transaction has been too old for a further cell.

@@ -6,6 +6,7 @@
 pub(crate) mod sync;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
@@ -13,10 +14,12 @@ use synapse_shard_classify::{Control, Effect, SessionEffect, Suspicion, Verdict}
 use synapse_shard_map::ShardSet;
 use synapse_shard_relay::settings::literal;
 use synapse_shard_relay::{Problem, Settings};
+use synapse_shard_sql::Script;
 
 use crate::broadcast::Broadcasting;
 use crate::claims::Claiming;
 use crate::constraints;
+use crate::departures::Departures;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Reads;
 use crate::routing::Isolation;
@@ -82,8 +85,11 @@ pub(crate) struct Distributed {
     locked_references: BTreeSet<String>,
     pub(crate) broadcasting: Broadcasting,
     pub(crate) claiming: Claiming,
+    pub(crate) departures: Departures,
     /// The portals of split `INSERT`s. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
+    /// The portals in whose place a script runs.
+    pub(crate) scripts: BTreeMap<Box<[u8]>, Arc<Script>>,
     /// The portals that stand for a portal in each of several cells. No server runs these either.
     pub(crate) streams: BTreeSet<Box<[u8]>>,
 }
@@ -147,6 +153,7 @@ impl Distributed {
         self.has_undone = self.first.is_some();
         self.broadcasting.undone();
         self.claiming.undone();
+        self.departures.undone();
         self.cursors.clear();
         self.forget_checks();
         self.forget_reference_locks();

@@ -24,13 +24,13 @@ use crate::decide::{Held, values_of};
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::changes_session;
 use crate::one_cell;
+use crate::others::{AWAIT_PARTS, kept};
 use crate::routing::Stage;
 pub use guesses::Guesses;
-use wanted::{Seen, Wanted, kept};
+use wanted::{Seen, Wanted};
 
 /// The SQLSTATE of `synapse.miss_rows`.
 pub(crate) const MISSED: &[u8] = b"57P97";
-const AWAIT_PARTS: &str = "SELECT synapse.await_all_parts() WHERE EXISTS (SELECT FROM pg_catalog.pg_prepared_xact())";
 /// Rows that are not found with so many lookups, or by so many attempts, are on their way.
 const TRIES_MAX: u8 = 3;
 /// So many reads of a transaction are not looked up again when it is repeated for its snapshots.
@@ -110,6 +110,7 @@ fn begin(turn: &mut Turn<'_>, (located, verdict): (&Located, &Verdict), argument
         || turn.exchange().is_in_query() && verdict.has_parameters
         || turn.state.progress.multi_cell.is_some()
         || turn.distributed().broadcasting.schema() == Schema::Changed
+        || turn.distributed().departures.has_rows_apart()
     {
         return None;
     }

@@ -23,12 +23,13 @@ mod write;
 
 use std::sync::Arc;
 
-use synapse_shard_classify::{Cache, Effect, Verdict};
+use synapse_shard_classify::{Cache, Control, Effect, SessionEffect, Suspicion, Verdict};
 use synapse_shard_map::{Found, Needs, ShardSet};
+use synapse_shard_planner::{Ending, Plan};
 use synapse_shard_relay::{
     Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Shape, Stalled, Status, effects, inspect,
 };
-use synapse_shard_sql::Route;
+use synapse_shard_sql::{Claims, Route};
 
 use crate::checks::Check;
 use crate::coordinator::Task;
@@ -54,6 +55,41 @@ pub(crate) struct Query {
     shape: Option<Shape>,
     /// [`Turn::knows_defaults`].
     knows_defaults: bool,
+}
+
+impl Query {
+    /// Corrects its verdict by what only its plan shows.
+    fn follow(&mut self, plan: &Plan) {
+        // The server has read the code that the catalogue lacks.
+        let is_opaque = |effect: &SessionEffect| matches!(effect, SessionEffect::Inspect(Suspicion::Opaque, _));
+        if plan.has_new_meanings
+            && plan.ending != Ending::Statement
+            && !self.verdict.takes_lock
+            && self.verdict.session_effects.iter().any(is_opaque)
+        {
+            let verdict = Arc::make_mut(&mut self.verdict);
+            (verdict.session_effects).retain(|effect| {
+                !matches!(
+                    effect,
+                    SessionEffect::Pins
+                        | SessionEffect::ChangesRoles
+                        | SessionEffect::Inspect(Suspicion::Opaque | Suspicion::Sets, _)
+                )
+            });
+            (verdict.controls).retain(|control| !matches!(control, Control::SetsByCode(_)));
+        }
+        if (plan.offers_rows || plan.has_new_meanings)
+            && let Some(route) = &mut Arc::make_mut(&mut self.verdict).route
+        {
+            let route = Arc::make_mut(route);
+            route.offers_rows |= plan.offers_rows;
+            route.claims = route.claims.max(if plan.has_new_meanings {
+                Claims::All
+            } else {
+                Claims::Given
+            });
+        }
+    }
 }
 
 /// What the coordinator has made of the message at the cursor.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Cache, Effect, Statement, Verdict};
+use synapse_shard_relay::script::{Mark, run as run_script};
 use synapse_shard_relay::wire::{FromClient, PORTAL, Request, STATEMENT, numbers, text};
-use synapse_shard_relay::{Arguments, Sent, Stalled, statements};
+use synapse_shard_relay::{Arguments, Problem, Sent, Stalled, statements};
 use synapse_shard_router::has_key_of_other_use;
 
 use crate::checks::{Before, Check};
@@ -14,7 +15,7 @@ use crate::decide::Routed;
 use crate::dispatcher::Turn;
 use crate::multi_cell::Answered;
 use crate::split::{Splitting, copy};
-use crate::{broadcast, checks, claims, commit, constraints, decide, distributed, multi_cell, one_cell, split};
+use crate::{broadcast, checks, claims, commit, constraints, decide, distributed, multi_cell, one_cell, script, split};
 
 /// Sends one message, in the cell where it belongs.
 pub(crate) fn send(turn: &mut Turn<'_>, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
@@ -23,6 +24,8 @@ pub(crate) fn send(turn: &mut Turn<'_>, message: Request<'_>, following: &[u8], 
     copy::mirror(turn, message)?;
     if !turn.binding.admit(message)? {
         return Ok(());
+    } else if let Some(mark) = Mark::of(message) {
+        return script::pass_mark(turn, mark);
     }
     let (first, rest) = text(message.body);
     if is_streamed(turn, message) {
@@ -59,6 +62,9 @@ fn query(turn: &mut Turn<'_>, sql: &[u8], cache: &mut Cache) -> Sent {
     }
     let lexing = turn.binding.relay.lexing;
     let verdict = cache.verdict(sql, lexing);
+    if let Some(script) = script::due(turn, &verdict, &Arguments::of_query(sql))? {
+        return Err(run_script(turn.binding.relay, &script, None));
+    }
     let body = verdict.route.as_ref().and_then(|route| route.body.clone());
     match body.filter(|body| body.end <= sql.len() && !turn.has_failed()) {
         Some(body) => {
@@ -89,6 +95,7 @@ fn run_query(turn: &mut Turn<'_>, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
 
 fn bind(turn: &mut Turn<'_>, portal: &[u8], rest: &[u8], following: &[u8], cache: &mut Cache) -> Sent {
     turn.binding.begin_bind()?;
+    turn.distributed().scripts.remove(portal);
     let answered = turn.state.progress.multi_cell.clone();
     if let Some(Answered::Final(query)) = &answered {
         multi_cell::end_bind(turn, portal, query, cache)?;
@@ -136,14 +143,30 @@ fn route_bind(
         return Ok((decide::prepared_by_sql(turn)?, None));
     };
     let (verdict, arguments) = (&named.statement.verdict, Arguments::of_bind(&named, values));
+    if let Some(script) = script::due(turn, verdict, &arguments)? {
+        turn.distributed().scripts.insert(portal.into(), script);
+        return Ok((None, None));
+    }
     Ok(match decide::statement(turn, verdict, &arguments)? {
         Routed::Whole(check) => (check, None),
         Routed::SplitInsert(check) => (Some(check), Some(Splitting::of_bind(&named, values))),
+        Routed::MultiCellQuery if verdict.route.iter().any(|it| it.writes_in_with) && !is_executed(following) => {
+            let what = "the statement needs several cells, and its WITH would write before the portal is executed";
+            let problem = Problem::new("0A000", what).hint("Send Execute together with Bind.");
+            turn.binding.refuse_statement(problem).map(|()| (None, None))?
+        }
         Routed::MultiCellQuery => {
             let shape = named.trusted_shape(following);
             multi_cell::begin(turn, verdict, arguments, Some(portal), shape).map(|()| (None, None))?
         }
     })
+}
+
+/// False if the messages behind a `Bind` show that no `Execute` follows at once.
+fn is_executed(following: &[u8]) -> bool {
+    let mut tags = Request::all(following).map(|message| message.tag);
+    tags.find(|tag| !matches!(tag, FromClient::Describe | FromClient::Flush))
+        .is_none_or(|tag| tag == FromClient::Execute)
 }
 
 /// Whether only the server knows the type of a shard key.
@@ -153,7 +176,11 @@ fn needs_types(statement: &Statement) -> bool {
 }
 
 fn execute(turn: &mut Turn<'_>, body: &[u8]) -> Sent {
-    let verdict = turn.binding.relay.transaction.portal(text(body).0).cloned();
+    let portal = text(body).0;
+    if let Some(script) = turn.distributed().scripts.remove(portal) {
+        return Err(run_script(turn.binding.relay, &script, Some(portal)));
+    }
+    let verdict = turn.binding.relay.transaction.portal(portal).cloned();
     if let Some(verdict) = &verdict {
         broadcast::watch_again(turn, verdict);
     }

@@ -38,6 +38,8 @@ pub(crate) struct Routing {
     pub(crate) stage: Stage,
     pub(crate) misroute: Misroute,
     pub(crate) lookups: Lookups,
+    /// Whether a server has refused a row that would have left its cell.
+    pub(crate) expects_departures: bool,
 }
 
 /// A transaction's isolation level.

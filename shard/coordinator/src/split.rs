@@ -5,6 +5,7 @@
 pub(crate) mod copy;
 pub(crate) mod ids;
 mod keys;
+pub(crate) mod parents;
 pub(crate) mod upserts;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -45,6 +46,8 @@ pub(crate) struct Splitting {
     step: SplitStep,
     /// For each row: its shard, and its key as SQL if a server has computed that.
     keys: Vec<(Option<Shard>, Option<Vec<u8>>)>,
+    /// For each row of a child: its foreign key as SQL.
+    parents: Vec<Option<String>>,
     /// The rows whose keys are being computed.
     computing: VecDeque<usize>,
     /// The other numbers that one server draws for all cells.
@@ -68,6 +71,8 @@ enum SplitStep {
     Bound,
     Described,
     Computed,
+    /// The rows have their shards.
+    Placed,
     /// The rows have their ids.
     Numbered,
     /// The cells will read the same times.
@@ -111,6 +116,7 @@ impl Splitting {
             bound: NO_ARGUMENTS.to_vec(),
             step: SplitStep::Bound,
             keys: Vec::new(),
+            parents: Vec::new(),
             computing: VecDeque::new(),
             ids: Vec::new(),
             drawing: None,
@@ -227,6 +233,9 @@ impl Splitting {
             self.read_keys(turn)?;
         }
         if self.step == SplitStep::Computed {
+            self.seek_parents(turn)?;
+        }
+        if self.step == SplitStep::Placed {
             self.draw_ids(turn)?;
         }
         if self.step == SplitStep::Numbered {
@@ -286,14 +295,20 @@ impl Splitting {
     fn read_keys(&mut self, turn: &mut Turn<'_>) -> Sent {
         ids::go_where_sequences_are(turn, &self.verdict)?;
         let given = values_of(turn.binding.relay, &self.arguments(&self.sql));
-        let shards = match &self.split().source {
-            RowSource::Values(rows) => given.shards_of_rows(self.route(), rows),
-            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy => match given.shards(self.route()) {
-                Some(shards) => shards.into_iter().map(Some).collect(),
-                None => return turn.binding.refuse_statement(cannot_divide()),
-            },
+        let parents = self.split().child.as_ref().map(|child| self.read_parents(turn, child));
+        let shards = match (&parents, &self.split().source) {
+            (Some(parents), _) => parents.as_ref().map(|parents| vec![None; parents.len()]),
+            (None, RowSource::Values(rows)) => Some(given.shards_of_rows(self.route(), rows)),
+            (None, _) => given
+                .shards(self.route())
+                .map(|all| all.into_iter().map(Some).collect()),
         };
-        let missing = Vec::from_iter((0..shards.len()).filter(|row| shards[*row].is_none()));
+        let Some(shards) = shards else {
+            return turn.binding.refuse_statement(cannot_divide());
+        };
+        let parents = parents.flatten().unwrap_or_default();
+        let is_missing = |row: &usize| shards[*row].is_none() && parents.get(*row).is_none_or(Option::is_none);
+        let missing = Vec::from_iter((0..shards.len()).filter(is_missing));
         if !missing.is_empty() {
             let Some(rows) = self.split().rows(&self.sql) else {
                 return turn.binding.refuse_statement(cannot_divide());
@@ -301,7 +316,7 @@ impl Splitting {
             keys::compute(turn, &self.verdict, &rows, &missing, &self.arguments(&self.sql))?;
         }
         self.keys = shards.into_iter().map(|shard| (shard, None)).collect();
-        (self.computing, self.step) = (missing.into(), SplitStep::Computed);
+        (self.parents, self.computing, self.step) = (parents, missing.into(), SplitStep::Computed);
         turn.binding.drain()
     }
 
@@ -357,6 +372,14 @@ impl Splitting {
             RowSource::Values(_) => {
                 let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
                 rows?.only(&keyed, &self.ids)
+            }
+            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy if split.child.is_some() => {
+                let rows = (0..self.keys.len()).filter(|row| numbers.binary_search(row).is_ok() != is_first);
+                split.with_ids(
+                    split.with_parents(&self.sql, &self.parents_of(rows), is_first)?,
+                    &numbers,
+                    &self.ids,
+                )?
             }
             RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy => {
                 let bits = if is_first { self.shards() - shards } else { shards }.bits();
@@ -439,6 +462,7 @@ pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64
         SplitStep::Bound
         | SplitStep::Described
         | SplitStep::Computed
+        | SplitStep::Placed
         | SplitStep::Numbered
         | SplitStep::Timed
         | SplitStep::Divided => splitting.insert(turn),

@@ -15,6 +15,8 @@ pub struct Shard(pub u8);
 impl Shard {
     /// How many there are.
     pub const COUNT: usize = 256;
+    /// That of a row whose key is NULL.
+    pub const OF_NULL: Shard = Shard(0);
 
     pub(crate) fn index(self) -> usize {
         self.0.into()

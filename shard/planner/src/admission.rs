@@ -6,7 +6,7 @@ use pg_raw_parse::raw::ObjectType;
 use synapse_shard_sql::tree::{covers, is_temporary, nodes};
 
 use crate::facts::Storage;
-use crate::model::{ItemId, Model, STATEMENT, Source};
+use crate::model::{ItemId, Model, Query, STATEMENT, Source};
 use crate::refusal::{Refusal, Result, require};
 
 /// Each node repeats the text of any other new table, and would lack the rows.
@@ -16,7 +16,7 @@ pub(crate) fn require_temporary(statement: Node<'_>) -> Result<()> {
         Node::CreateTableAsStmt(create) if create.objtype == ObjectType::OBJECT_TABLE => create.into(),
         Node::CreateTableAsStmt(_) => {
             return Err(Refusal::new("a materialised view would read several cells")
-                .hint("Fill a table with INSERT ... SELECT."));
+                .hint("Create it WITH NO DATA, and refresh it."));
         }
         _ => leftmost.find_map(SelectStmt::into_clause),
     };
@@ -24,11 +24,11 @@ pub(crate) fn require_temporary(statement: Node<'_>) -> Result<()> {
         .and_then(|into| into.rel())
         .is_some_and(|table| !is_temporary(table));
     require(!lasts, "a new table would get rows of several cells")
-        .map_err(|refusal| refusal.hint("Create the table, and fill it with INSERT ... SELECT."))
+        .map_err(|refusal| refusal.hint("Create the table, and fill it with INSERT ... SELECT. Or send CREATE TABLE ... AS without parameters and IF NOT EXISTS."))
 }
 
 /// Each cell has its own number for a table, and its own locks on the rows of a reference table.
-pub(crate) fn require_equal_copies(model: &Model<'_>) -> Result<()> {
+pub(crate) fn require_equal_copies<'m>(model: &'m Model<'m>) -> Result<()> {
     let top = &model[STATEMENT];
     let count = |is: &dyn Fn(Node<'_>) -> bool| nodes(top.node, |_| true).filter(|node| is(*node)).count();
     require(
@@ -36,10 +36,16 @@ pub(crate) fn require_equal_copies(model: &Model<'_>) -> Result<()> {
         "the statement needs several cells, and each has its own tableoid",
     )
     .map_err(|refusal| refusal.hint("Write tableoid::regclass."))?;
-    for clause in top.select().into_iter().flat_map(SelectStmt::locking_clause) {
+    let clauses = |query: &'m Query<'_>| query.select().into_iter().flat_map(SelectStmt::locking_clause);
+    for (query, clause) in model
+        .queries
+        .iter()
+        .flat_map(|query| clauses(query).map(move |it| (query, it)))
+    {
         let is_locked = |item: &&ItemId| covers(clause, model[**item].name);
         require(
-            !top.items
+            !query
+                .items
                 .iter()
                 .filter(is_locked)
                 .any(|item| may_have_copies(model, *item)),

@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
 use synapse_shard_sql::tree::{function_name, nodes, offset, own_nodes, relation_sql};
-use synapse_shard_sql::{Obstacle, Tables, quoted};
+use synapse_shard_sql::{Obstacle, STAGE_ROWS, Tables, quoted};
 
 use crate::facts::{Facts, Storage};
 use crate::model::{ItemId, STATEMENT, Source, Use};
@@ -51,6 +51,37 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
         Ok(())
     })?;
     Ok(tables.unwrap_or_else(|| sql.to_owned()))
+}
+
+/// For the step of a script that stages the rows of a materialised view: that step with the view's query, or one that does
+/// nothing if `main` has all that the query reads.
+pub(crate) fn with_own_query(sql: &str, facts: &Facts) -> Result<Option<String>> {
+    let stages = |node: Node<'_>| matches!(node, Node::FuncCall(call) if function_name(call) == STAGE_ROWS && call.funcname().len() == 2);
+    edited(sql, |statement, text, edits| {
+        let all = || nodes(inner(statement), |_| true);
+        let Some(Node::RangeVar(name)) = all()
+            .find(|it| matches!(it, Node::RangeVar(_)))
+            .filter(|_| all().any(stages))
+        else {
+            return Ok(());
+        };
+        let view = facts.relation(name)?;
+        let Some(query) = view.query.as_ref().filter(|_| facts.has_sharded_rows()) else {
+            edits.replace(text.whole(), "SELECT WHERE false");
+            return Ok(());
+        };
+        // Its functions and policies must not get the rights of another role.
+        require(
+            view.is_own,
+            &format!("{} reads several cells, so only its owner can refresh it", view.name),
+        )
+        .map_err(|refusal| refusal.hint("SET ROLE to its owner first."))?;
+        edits.replace(
+            text.item(Node::RangeVar(name))?,
+            format!("({}) AS it", query.trim_end_matches(';')),
+        );
+        Ok(())
+    })
 }
 
 /// Whether an argument of `EXECUTE` may be computed several times.

@@ -1,5 +1,7 @@
 //! What a statement's names mean in the client's session. `synapse.meanings` answers.
 
+mod changed;
+
 use std::collections::{BTreeSet, HashMap};
 
 use pg_raw_parse::Node;
@@ -50,6 +52,10 @@ pub struct Facts {
     functions: HashMap<String, Function>,
     /// The text that has prepared that statement, and the types of its parameters.
     pub(crate) prepared: Option<(String, Vec<String>)>,
+    /// Whether the transaction has changed names or code.
+    pub(crate) are_changed: bool,
+    /// If so, the functions that may have a query.
+    functions_in_doubt: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -58,6 +64,8 @@ struct Answer {
     functions: HashMap<String, Function>,
     prepared: Option<(String, Vec<String>)>,
     array_nulls: bool,
+    #[serde(default)]
+    functions_in_doubt: Option<Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -73,6 +81,19 @@ pub(crate) struct RelationFacts {
     /// Whether the role may update one of its columns.
     #[serde(default)]
     pub(crate) may_update: bool,
+    /// Of a materialised view that is to be refreshed: its query, and whether the role is its owner.
+    #[serde(default)]
+    pub(crate) query: Option<String>,
+    #[serde(default)]
+    pub(crate) is_own: bool,
+    /// With [`Facts::are_changed`]: code with a query that runs when it is read, and when it is written.
+    #[serde(default)]
+    read_by: Option<String>,
+    #[serde(default)]
+    written_by: Option<String>,
+    /// And the columns that sequences fill.
+    #[serde(default)]
+    numbered: Vec<String>,
 }
 
 /// The distribution of a relation in the client's session, or the text of a view.
@@ -83,9 +104,15 @@ pub(crate) enum Storage {
     Catalog,
     Main,
     Reference,
+    #[serde(alias = "loosely_sharded")]
     Sharded {
         key: String,
         key_type: KeyType,
+        #[serde(default)]
+        is_nullable: bool,
+        /// A child has one, and its key is the foreign key that it follows.
+        #[serde(default)]
+        guard: Option<String>,
     },
     Tenant {
         shard: u8,
@@ -157,6 +184,7 @@ impl Wanted {
             if let Storage::View { text, .. } = &relation.storage {
                 self.add(text)?;
             }
+            relation.query.iter().try_for_each(|text| self.add(text))?;
         }
         facts.prepared.iter().try_for_each(|(text, _)| self.add(text))?;
         Ok(before != (self.relations.len(), self.functions.len()))
@@ -234,6 +262,8 @@ impl Wanted {
                 .collect(),
             functions: answer.functions,
             prepared: answer.prepared,
+            are_changed: answer.functions_in_doubt.is_some(),
+            functions_in_doubt: answer.functions_in_doubt.unwrap_or_default(),
         })
     }
 }
@@ -266,14 +296,32 @@ impl RelationFacts {
         self.schema.starts_with("pg_temp_")
     }
 
-    /// The places of the columns that identify a row among those of all cells. None if it has no key.
+    /// The places of the columns that identify a row among those of all cells. None if it has no key, or one may be NULL.
     pub(crate) fn key_columns(&self) -> Vec<usize> {
         let is_in_key = |column: &Attribute| column.is_in_primary_key || column.is_in_unique_key;
         let is_shard_key =
             |column: &Attribute| matches!(&self.storage, Storage::Sharded { key, .. } if *key == column.name);
-        let has_key = self.columns.iter().any(is_in_key);
+        let has_key =
+            self.columns.iter().any(is_in_key) && !matches!(self.storage, Storage::Sharded { is_nullable: true, .. });
         let counts = |at: &usize| has_key && (is_in_key(&self.columns[*at]) || is_shard_key(&self.columns[*at]));
         (0..self.columns.len()).filter(counts).collect()
+    }
+
+    /// For a child: the shard of a row with this value in its foreign key. `is_stored` says whether the table has that row.
+    pub(crate) fn parent_shard(&self, value: &str, is_stored: bool) -> Option<String> {
+        let Storage::Sharded {
+            key_type,
+            guard: Some(guard),
+            ..
+        } = &self.storage
+        else {
+            return None;
+        };
+        let function = quoted(&format!("{guard}_shard"));
+        Some(format!(
+            "synapse.{function}(CAST({value} AS {}), {is_stored})",
+            key_type.sql()
+        ))
     }
 
     pub(crate) fn sql(&self) -> String {

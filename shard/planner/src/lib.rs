@@ -53,7 +53,7 @@ pub use explain::CellPlans;
 pub use facts::{Facts, Wanted};
 pub use literals::{Parameterised, may_name_time};
 pub use place::Site;
-pub use plan::{Depth, Ending, Explain, Fragment, Header, Limit, Plan, Reading, Spreads, Strategy};
+pub use plan::{Depth, Ending, Explain, Fragment, Header, Limit, Plan, Reading, Spreads, Strategy, Work};
 pub use print::{Form, Printed, Strays};
 pub use refusal::Refusal;
 pub use rows::{FragmentColumn, Gathered};

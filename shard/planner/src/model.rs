@@ -224,6 +224,10 @@ impl<'a> Query<'a> {
         self.node.try_into().ok()
     }
 
+    pub(crate) fn locks(&self) -> bool {
+        self.select().is_some_and(|select| !select.locking_clause().is_empty())
+    }
+
     /// The query's conditions and other expressions.
     pub(crate) fn all_expressions(&self) -> impl Iterator<Item = Node<'a>> {
         let tests = self.conjuncts.iter().filter_map(Conjunct::node);

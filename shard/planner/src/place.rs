@@ -78,7 +78,8 @@ impl<'m, 'a> Placer<'m, 'a> {
             Storage::Reference => at(Site::Anywhere),
             Storage::Tenant { shard } => at(Site::Shard(*shard)),
             Storage::View { text, .. } => views::place(table, text, self.facts, self.tables)?,
-            &Storage::Sharded { ref key, key_type } => {
+            Storage::Sharded { guard: Some(_), .. } => at(Site::Split),
+            &Storage::Sharded { ref key, key_type, .. } => {
                 let (place, is_weak) = (table.columns.iter().position(|column| column.name == *key), false);
                 Placed {
                     keys: Vec::from_iter(place.map(|at| (at, ShardKey { key_type, is_weak }))),
@@ -113,6 +114,7 @@ impl<'m, 'a> Placer<'m, 'a> {
         }
         let placed = self.unsorted(id, Freedom::None).and_then(|mut placed| {
             let select = self.model[id].select().ok_or_else(Refusal::spelling)?;
+            require(!self.model[id].locks(), "a subquery locks rows")?;
             if placed.site == Site::Split {
                 require(!is_sorted(select), "a query sorts or limits rows of several cells")?;
                 self.keeps_distinct(id, &placed)?;

@@ -6,6 +6,7 @@ use synapse_shard_sql::Route;
 
 use crate::place::Site;
 use crate::print::Form;
+use crate::rows::{FragmentColumn, Gathered};
 use crate::sql::Sql;
 
 /// How much a plan tries. If the server does not take one, it gets the next.
@@ -105,6 +106,17 @@ pub(crate) enum Demand {
     PlainEquality,
 }
 
+/// What a fragment does to the rows of tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Nothing that the client has asked for.
+    Reads,
+    /// It has the client's `FOR UPDATE` or the like.
+    Locks,
+    /// It is a `WITH` query that writes. It runs by itself, after all fragments of earlier stages.
+    Writes,
+}
+
 /// A query whose rows the final query gets, or a later fragment.
 #[derive(Clone, Debug)]
 pub struct Fragment {
@@ -118,7 +130,15 @@ pub struct Fragment {
     pub route: Arc<Route>,
     /// How many columns the fragment has.
     pub columns: usize,
+    /// What it does to its rows.
+    pub work: Work,
     pub(crate) sql: Sql,
+    /// For a write: a query with the columns that it returns.
+    pub(crate) shape: Option<Sql>,
+    /// Whether it needs all shards, whatever its text names.
+    pub(crate) needs_all: bool,
+    /// The column with a `true` for each row that it has to lock. Its own last column has one for each that it has locked.
+    pub(crate) as_long_as: Option<FragmentColumn>,
     pub(crate) strategy: Strategy,
     pub(crate) demands: Vec<(usize, Demand)>,
     pub(crate) forms: Vec<Form>,
@@ -132,11 +152,19 @@ impl Fragment {
             tables: String::new(),
             route: Arc::default(),
             columns,
+            work: Work::Reads,
             sql,
+            shape: None,
+            needs_all: false,
+            as_long_as: None,
             strategy,
             demands: Vec::new(),
             forms: Vec::new(),
         }
+    }
+
+    pub(crate) fn doing(self, work: Work) -> Self {
+        Fragment { work, ..self }
     }
 }
 
@@ -167,8 +195,12 @@ pub struct Plan {
     pub rules: Vec<&'static str>,
     /// The statement's own query. The server has to describe it like the query within the final one.
     pub query: String,
-    /// The table, as SQL, for whose rows a fragment draws ids.
-    pub numbers: Option<String>,
+    /// The tables, as SQL, for whose rows a fragment draws ids.
+    pub numbers: Vec<String>,
+    /// Whether each cell picks the new rows of a child by their parents.
+    pub offers_rows: bool,
+    /// Whether the endpoint's catalogue does not hold for the statement's transaction.
+    pub has_new_meanings: bool,
     pub(crate) final_query: Sql,
     pub(crate) inner_final_query: Sql,
     /// The final query of a write that is unproven, if its text has a place for the call that notes its snapshot.
@@ -176,9 +208,31 @@ pub struct Plan {
     /// `COPY` takes no parameters.
     pub(crate) is_copy: bool,
     pub(crate) divides_rows: bool,
+    pub(crate) needs_main: bool,
 }
 
 impl Plan {
+    /// Whether a fragment locks or writes rows, as the client has asked.
+    #[must_use]
+    pub fn locks_early(&self) -> bool {
+        self.fragments.iter().any(|fragment| fragment.work != Work::Reads)
+    }
+
+    /// Whether this fragment has locked fewer rows than were chosen for it.
+    #[must_use]
+    pub fn has_missed(&self, fragment: usize, gathered: &Gathered) -> bool {
+        let Fragment {
+            as_long_as, columns, ..
+        } = self.fragments[fragment];
+        as_long_as.is_some_and(|chosen| {
+            gathered.get(chosen)
+                != gathered.get(FragmentColumn {
+                    fragment,
+                    at: columns - 1,
+                })
+        })
+    }
+
     /// The costliest strategy of the plan. `None` if the statement has turned out to need one cell.
     #[must_use]
     pub fn strategy(&self) -> Option<Strategy> {

@@ -14,7 +14,7 @@ use synapse_shard_sql::tree::{calls, function_name, nodes, own_nodes};
 
 use crate::model::{Column, Item, ItemId, Model, QueryId, STATEMENT};
 use crate::place::{Needs, Placer, Site};
-use crate::plan::{Depth, Ending, Fragment, Reading, Spreads};
+use crate::plan::{Depth, Ending, Fragment, Reading, Spreads, Work};
 use crate::refusal::{Refusal, Result};
 use crate::rules::gather_relations::Rank;
 use crate::sql::{Bit, Edits, Sql, sql};
@@ -37,7 +37,11 @@ pub(crate) struct Planner<'m, 'a> {
     /// Whether each cell picks its own of the rows that a write gets. Then all have to run it.
     pub(crate) divides_rows: bool,
     /// [`Plan::numbers`](crate::Plan::numbers).
-    pub(crate) numbers: Option<String>,
+    pub(crate) numbers: Vec<String>,
+    /// [`Plan::offers_rows`](crate::Plan::offers_rows).
+    pub(crate) offers_rows: bool,
+    /// Whether the final query has to run in `main`, whatever it names.
+    pub(crate) needs_main: bool,
     /// The write with a call that notes its snapshot, if it needs one.
     pub(crate) noting_final_query: Option<Sql>,
 }
@@ -48,6 +52,8 @@ pub(crate) struct Settings {
     pub(crate) depth: Depth,
     pub(crate) spreads: Spreads,
     pub(crate) reading: Reading,
+    /// Whether the endpoint could not route the final query of an `INSERT … VALUES`.
+    pub(crate) divides_values: bool,
 }
 
 /// What the edits so far have done.
@@ -77,7 +83,9 @@ impl<'m, 'a> Planner<'m, 'a> {
             ending: None,
             reasons: Vec::new(),
             divides_rows: false,
-            numbers: None,
+            numbers: Vec::new(),
+            offers_rows: false,
+            needs_main: false,
             noting_final_query: None,
         }
     }
@@ -124,11 +132,13 @@ impl<'m, 'a> Planner<'m, 'a> {
             fragment.sql = sql!["WITH ", ctes, " SELECT * FROM (", fragment.sql, ") AS synapse_part"];
         }
         let stages = fragment.sql.fragments().map(|read| self.fragments[read].stage + 1);
-        fragment.stage = stages.max().unwrap_or(0);
+        // A lock must come after the earlier writes of the statement, to pass over their rows.
+        let writes = self.fragments.iter().filter(|other| other.work == Work::Writes);
+        fragment.stage = stages.chain(writes.map(|write| write.stage + 1)).max().unwrap_or(0);
         fragment.tables = Vec::from_iter(needs.tables.iter().map(String::as_str)).join(", ");
         let is_same = |other: &Fragment| {
             other.sql == fragment.sql
-                && other.site == fragment.site
+                && (other.site, other.stage, other.work) == (fragment.site, fragment.stage, Work::Reads)
                 && (other.site != Site::Session || !self.has_volatile_call())
         };
         let is_sample = |item: &Item<'_>| matches!(item.node, Node::RangeTableSample(_));

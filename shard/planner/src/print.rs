@@ -108,8 +108,9 @@ impl Plan {
     /// The query for the forms of the next fragment that lacks them. Its row has [`Form::all`], and then each column.
     #[must_use]
     pub fn question(&self, parameters: usize) -> Option<Printed> {
-        let fragment = self.fragments.iter().find(|fragment| fragment.forms.is_empty())?;
-        let mut printed = self.print(&fragment.sql, Channel::Parameters(parameters), Strays::None);
+        let fragment = self.fragments.iter().find(|it| it.forms.len() < it.columns)?;
+        let sql = fragment.shape.as_ref().unwrap_or(&fragment.sql);
+        let mut printed = self.print(sql, Channel::Parameters(parameters), Strays::None);
         let forms =
             Vec::from_iter((0..fragment.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
         printed.sql = format!(
@@ -130,7 +131,7 @@ impl Plan {
         let fragment = self
             .fragments
             .iter_mut()
-            .find(|fragment| fragment.forms.is_empty())
+            .find(|fragment| fragment.forms.len() < fragment.columns)
             .ok_or_else(Refusal::spelling)?;
         require(
             forms.len() == fragment.columns,
@@ -169,12 +170,18 @@ impl Plan {
                 Route::of(&tree, Text { sql, literals: &[] }, Some(tables))
             }))
         };
-        self.route = match self.divides_rows {
+        let unless = |plan: &Plan, needs_all: bool, sql: &Sql| match needs_all || plan.has_new_meanings {
             true => Arc::new(Route::unparsed()),
-            false => route(self, &self.final_query),
+            false => route(plan, sql),
         };
+        self.route = unless(self, self.divides_rows, &self.final_query);
+        if self.needs_main {
+            Arc::make_mut(&mut self.route)
+                .main
+                .get_or_insert_with(|| "this statement".to_owned());
+        }
         for at in 0..self.fragments.len() {
-            self.fragments[at].route = route(self, &self.fragments[at].sql);
+            self.fragments[at].route = unless(self, self.fragments[at].needs_all, &self.fragments[at].sql);
         }
     }
 
@@ -206,6 +213,18 @@ impl Plan {
     #[must_use]
     pub fn fragment(&self, fragment: usize, parameters: usize, strays: Strays) -> Printed {
         self.print(&self.fragments[fragment].sql, Channel::Parameters(parameters), strays)
+    }
+
+    /// The statement that runs a fragment which writes. Its row has the arrays of what that returns.
+    #[must_use]
+    pub fn write(&self, fragment: usize, parameters: usize, strays: Strays, limit: usize) -> Printed {
+        let (mut printed, fragment) = (self.fragment(fragment, parameters, strays), &self.fragments[fragment]);
+        let rows = match fragment.columns {
+            0 => "SELECT".to_owned(),
+            _ => as_arrays(fragment, "TABLE synapse_written", limit),
+        };
+        printed.sql = format!("WITH synapse_written AS ({}) {rows}", printed.sql);
+        printed
     }
 
     /// The statement that answers these fragments on one server, so with one snapshot. It has a row for each of their stages,

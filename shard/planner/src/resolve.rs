@@ -125,10 +125,6 @@ impl<'a> Resolver<'a> {
     }
 
     fn select(&mut self, id: QueryId, select: &'a SelectStmt, outer: &Scope<'_, 'a>) -> Result<()> {
-        if id != STATEMENT && !select.locking_clause().is_empty() {
-            let refusal = Refusal::new("the statement needs several cells, and locks rows in a subquery");
-            return Err(refusal.hint("Lock the rows with a SELECT of their own, in the same transaction."));
-        }
         for arm in [select.larg(), select.rarg()].into_iter().flatten() {
             let arm = self.subquery(Node::SelectStmt(arm), Role::Arm, outer)?;
             self.model[id].arms.push(arm);
@@ -141,7 +137,7 @@ impl<'a> Resolver<'a> {
             self.own(id, node, scope)?;
         }
         self.group_by(id, select, scope)?;
-        if has_limit(select) || distinct_on(select).next().is_some() {
+        if has_limit(select) || distinct_on(select).next().is_some() || self.model[id].locks() {
             self.note(id, Trait::Unsteady);
         }
         let sorted = select.sort_clause().iter().map(|by| by.node());
@@ -210,6 +206,10 @@ impl<'a> Resolver<'a> {
         if !matches!(insert.select_stmt(), Node::None) {
             let rows = self.subquery(insert.select_stmt(), Role::Arm, outer)?;
             self.model[id].arms.push(rows);
+            // Django takes the returned rows by their places, and they would come cell by cell.
+            if insert.returning_clause().is_none() {
+                self.count_inserted(rows, insert.cols().len());
+            }
         }
         let mut entries = self.change(id, outer)?;
         entries.push(Entry::other_name("excluded", self.model[id].items[0]));

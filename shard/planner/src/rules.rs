@@ -7,12 +7,14 @@ mod found_rows;
 pub(crate) mod gather_relations;
 mod insert_select;
 mod locking_read;
+mod locking_subqueries;
 mod merge;
 mod note_snapshot;
 mod one_cell_write;
 mod one_clock;
 mod partial_aggregates;
 mod shared_sequences;
+mod sizes;
 mod spread_read;
 pub(crate) mod stable_functions;
 mod update_delete;
@@ -24,10 +26,13 @@ use crate::planner::Planner;
 use crate::refusal::{Refusal, Result};
 
 /// The name of each rule, and what it does.
-pub(crate) const RULES: [(&str, Rule); 15] = [
+pub(crate) const RULES: [(&str, Rule); 17] = [
     // Before any piece is taken from the text.
     ("one_clock", Rule::Rewrite(one_clock::apply)),
     ("shared_sequences", Rule::Rewrite(shared_sequences::apply)),
+    ("sizes", Rule::Rewrite(sizes::apply)),
+    // Before any other query is planned.
+    ("locking_subqueries", Rule::Rewrite(locking_subqueries::apply)),
     // Reads, from the cheapest plan to the most general one.
     ("spread_read", Rule::Statement(spread_read::apply)),
     ("locking_read", Rule::Statement(locking_read::apply)),
@@ -88,7 +93,9 @@ pub(crate) fn plan_statement(planner: &mut Planner<'_, '_>) -> Result<Ending> {
 /// Afterwards the query reads no table.
 pub(crate) fn plan_query(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
     let query = &planner.model[id];
-    if !query.is(Trait::Reads) {
+    if planner.done.fed.contains_key(&id) {
+        return Ok(());
+    } else if !query.is(Trait::Reads) {
         planner.done.ctes.extend(&query.outer_ctes);
         return Ok(());
     }

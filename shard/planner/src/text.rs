@@ -4,8 +4,9 @@
 
 use std::ops::Range;
 
+use pg_raw_parse::nodes::CommonTableExpr;
 use pg_raw_parse::{Node, ParseResult};
-use synapse_shard_sql::tree::subnodes;
+use synapse_shard_sql::tree::{offset, subnodes};
 use synapse_shard_sql::{Obstacle, tokens};
 
 use crate::refusal::{Refusal, Result};
@@ -155,6 +156,14 @@ impl<'a> Lexed<'a> {
     pub(crate) fn pieces_at(&self, location: usize) -> impl Iterator<Item = TextRange> {
         let span = |at: usize| self.tokens[at].start..self.tokens[self.behind[at] - 1].end;
         self.pieces(self.token_at(location)).map(span)
+    }
+
+    /// The query of a `WITH` query, with its brackets.
+    pub(crate) fn body_of(&self, cte: &CommonTableExpr) -> Result<TextRange> {
+        let mut pieces = self.pieces_at(offset(cte.location)).skip(1);
+        pieces.find(|piece| self.sql[piece.clone()].eq_ignore_ascii_case("as"));
+        let body = pieces.find(|piece| self.sql[piece.clone()].starts_with('('));
+        body.ok_or_else(Refusal::spelling)
     }
 
     /// The token that stands before a location.

@@ -116,9 +116,11 @@ impl Binding<'_> {
             tag @ (FromServer::Error | FromServer::Notice) if spliced.is_some() || redirected.is_some() => {
                 let body = &with_position(message, |position| {
                     let position = spliced.as_ref().map_or(position, |it| it.position_for_client(position));
-                    redirected
-                        .as_ref()
-                        .map_or(position, |it| it.position_for_client(position))
+                    Some(
+                        redirected
+                            .as_ref()
+                            .map_or(position, |it| it.position_for_client(position)),
+                    )
                 });
                 self.dispatch(Response { tag, body }, driver);
             }

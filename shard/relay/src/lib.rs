@@ -51,6 +51,7 @@ mod output;
 mod own;
 mod relay;
 mod requests;
+pub mod script;
 pub mod sequences;
 pub mod settings;
 mod settle;

@@ -4,6 +4,7 @@ use synapse_shard_classify::{Cache, Effect, LongText};
 
 use crate::commit::{Commit, CommitId};
 use crate::names::Names;
+use crate::script::Mark;
 use crate::state::{Ended, Exchange, Phase, QuorumWait, Status, Transaction};
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, Pooling, Problem, Relay, Step, inspect};
@@ -250,11 +251,12 @@ impl Relay {
                 .verdict(message, cache, self.lexing)
                 .map(|verdict| verdict.effect),
         );
+        let is_closing = matches!(tag, FromClient::Close | FromClient::Sync) && Mark::of(message).is_none();
         match self.failure.take() {
             // The client wants what has happened.
             Some(_) if effect == Some(Effect::Rollback) => return,
             // Drivers close statements on their own, and drop errors of that. The next COMMIT would seem to succeed.
-            Some(problem) if matches!(tag, FromClient::Close | FromClient::Sync) && self.status == Status::Failed => {
+            Some(problem) if is_closing && self.status == Status::Failed => {
                 self.failure = Some(problem);
                 if let (FromClient::Close, [STATEMENT, name @ .., 0]) = (tag, message.body) {
                     self.names.set(name, None);

@@ -2,6 +2,7 @@
 
 use synapse_shard_buffers::{append, remove};
 
+use crate::script::Filter;
 use crate::wire::{Field, FromServer, Problem, Response, put};
 
 /// More than this is not held back.
@@ -22,6 +23,8 @@ pub(crate) struct Output {
     pub(crate) unrecorded: Option<&'static str>,
     /// Whether the present attempt has given another answer than the client has seen.
     pub(crate) diverged: bool,
+    /// While a statement of a script runs.
+    pub(crate) filter: Option<Filter>,
 }
 
 /// Notices, settings and notifications are no answers.
@@ -43,6 +46,13 @@ fn is_same(one: Response<'_>, other: Response<'_>) -> bool {
 
 impl Output {
     pub(crate) fn push(&mut self, tag: FromServer, body: &[u8]) {
+        match self.filter.take() {
+            None => self.add(tag, body),
+            Some(filter) => self.filter = filter.pass(Response { tag, body }, |tag, body| self.add(tag, body)),
+        }
+    }
+
+    fn add(&mut self, tag: FromServer, body: &[u8]) {
         let message = Response { tag, body };
         match Response::first(&self.shown[self.matched..]) {
             None => put(&mut self.bytes, tag, &[body]),
@@ -106,7 +116,7 @@ impl Output {
     /// Drops what the client has not seen. The rest has to come again.
     pub(crate) fn rewind(&mut self) {
         self.bytes.truncate(self.released);
-        self.matched = 0;
+        (self.matched, self.filter) = (0, None);
     }
 
     pub(crate) fn is_repeating(&self) -> bool {

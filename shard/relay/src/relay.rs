@@ -45,6 +45,8 @@ pub struct Relay {
     pub(crate) input: Vec<u8>,
     /// The messages before this have gone to the server.
     pub(crate) cursor: usize,
+    /// The messages that are to take the place of the one at the cursor.
+    pub(crate) replacement: Option<Vec<u8>>,
     pub(crate) output: Output,
     /// The statements that the client has prepared.
     pub names: Names,

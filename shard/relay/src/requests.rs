@@ -62,6 +62,12 @@ impl Binding<'_> {
                 .filter(|message| driver.request(self, *message, &rest[message.size()..], cache).is_ok())
                 .map(Request::size);
             self.relay.input = input;
+            if let Some(messages) = self.relay.replacement.take() {
+                let (start, input) = (self.relay.cursor, &mut self.relay.input);
+                let size = Request::first(&input[start..]).map_or(0, Request::size);
+                input.splice(start..start + size, messages);
+                continue;
+            }
             let Some(size) = sent else {
                 self.count_detour(asked);
                 break;

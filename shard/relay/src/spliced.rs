@@ -92,14 +92,14 @@ impl Spliced {
     }
 }
 
-/// The body of an error or a notice, with another position.
-pub(crate) fn with_position(message: Response<'_>, moved: impl Fn(usize) -> usize) -> Vec<u8> {
+/// The body of an error or a notice, with another position or none.
+pub(crate) fn with_position(message: Response<'_>, moved: impl Fn(usize) -> Option<usize>) -> Vec<u8> {
     let field = |field: &[u8]| match field.strip_prefix(&[Field::Position.into()]) {
         Some(digits) => {
-            let position = moved(String::from_utf8_lossy(digits).parse().unwrap_or_default());
-            [&field[..1], position.to_string().as_bytes()].concat()
+            let position = moved(String::from_utf8_lossy(digits).parse().unwrap_or_default())?;
+            Some([&field[..1], position.to_string().as_bytes()].concat())
         }
-        None => field.to_vec(),
+        None => Some(field.to_vec()),
     };
-    Vec::from_iter(message.body.split(|byte| *byte == 0).map(field)).join(&0)
+    Vec::from_iter(message.body.split(|byte| *byte == 0).filter_map(field)).join(&0)
 }

@@ -57,9 +57,15 @@ impl Values<'_> {
     /// The shards of a route's keys, in their order. `None` if one cannot be read.
     #[must_use]
     pub fn shards(&self, route: &Route) -> Option<Vec<Shard>> {
-        let (literals, mut shards) = (self.literals(route.keys.iter()), Vec::new());
-        for key in &route.keys {
-            self.read(route, key, &literals, &mut |value| shards.push(value.shard()))?;
+        self.shards_of(route, &route.keys)
+    }
+
+    /// The same for any keys of its text.
+    #[must_use]
+    pub fn shards_of(&self, route: &Route, keys: &[Key]) -> Option<Vec<Shard>> {
+        let (literals, mut shards) = (self.literals(keys.iter()), Vec::new());
+        for key in keys {
+            self.read(route, key, &literals, &mut |value| shards.push(shard_of(value)))?;
         }
         Some(shards)
     }
@@ -71,17 +77,16 @@ impl Values<'_> {
         let shard = |key: &Option<Key>| {
             let mut found = None;
             self.read(route, key.as_ref()?, &literals, &mut |value| {
-                found = Some(value.shard())
+                found = Some(shard_of(value))
             })?;
             found
         };
         rows.iter().map(shard).collect()
     }
 
-    /// The different values of these keys, as a server reads them. `None` if one cannot be read.
+    /// The different values of these keys, as a server reads them. `None` if one cannot be read, or is a NULL that counts.
     #[must_use]
     pub fn texts(&self, route: &Route, keys: &[Key]) -> Option<BTreeSet<String>> {
-        let (literals, mut texts) = (self.literals(keys.iter()), Vec::new());
         for key in keys {
             // Another use of a parameter may give it a type with another equality.
             if let Value::Parameter(at) = key.value
@@ -90,15 +95,25 @@ impl Values<'_> {
             {
                 return None;
             }
+        }
+        self.texts_in_order(route, keys)?.into_iter().collect()
+    }
+
+    /// Each value of these keys, with `None` for a NULL that counts. `None` if one cannot be read.
+    #[must_use]
+    pub fn texts_in_order(&self, route: &Route, keys: &[Key]) -> Option<Vec<Option<String>>> {
+        let (literals, mut texts) = (self.literals(keys.iter()), Vec::new());
+        for key in keys {
             self.read(route, key, &literals, &mut |value| {
-                texts.push(match value {
+                texts.push(value.map(|value| match value {
                     Hashed::Integer(number) => Some(number.to_string()),
                     Hashed::Text(text) => String::from_utf8(text.to_vec()).ok().filter(|it| !it.contains('\0')),
                     Hashed::Uuid(bytes) => Some(format!("{:032x}", u128::from_be_bytes(bytes))),
-                });
+                }));
             })?;
         }
-        texts.into_iter().collect()
+        let readable = |text: Option<Option<String>>| text.map_or(Some(None), |text| text.map(Some));
+        texts.into_iter().map(readable).collect()
     }
 
     /// Where the literals of the text are, if one of these keys is among them.
@@ -107,13 +122,13 @@ impl Values<'_> {
         has_literals.then(|| literals(self.sql)).flatten().unwrap_or_default()
     }
 
-    /// Gives `found` the values of one key.
+    /// Gives `found` the values of one key, and `None` for a NULL that counts.
     fn read(
         &self,
         route: &Route,
         key: &Key,
         literals: &[Range<usize>],
-        found: &mut impl FnMut(Hashed<'_>),
+        found: &mut impl FnMut(Option<Hashed<'_>>),
     ) -> Option<()> {
         let can_compute = matches!(&route.split, Some(split) if matches!(split.source, RowSource::Values(_)));
         let reader = Reader {
@@ -128,13 +143,16 @@ impl Values<'_> {
                 digits => reader.text(digits, found).filter(|()| key.key_type == KeyType::Integer),
             },
             Value::Parameter(at) => {
-                // A key is never NULL, and the server refuses a parameter that is missing.
+                // NULL equals no key, and the server refuses a parameter that is missing.
                 let Some(&Parameter {
                     value: Some(value),
                     is_binary,
                     of_type,
                 }) = self.parameters.get(*at)
                 else {
+                    if key.origin != Origin::Array {
+                        reader.null(found);
+                    }
                     return Some(());
                 };
                 // Another use of the parameter may have given it its type.
@@ -155,6 +173,10 @@ impl Values<'_> {
     }
 }
 
+fn shard_of(value: Option<Hashed<'_>>) -> Shard {
+    value.map_or(Shard::OF_NULL, Hashed::shard)
+}
+
 /// Reads the values of one key. Its methods return `None` for all but the plain spellings.
 struct Reader<'a> {
     key: &'a Key,
@@ -169,6 +191,12 @@ impl Reader<'_> {
         self.is_computed_in_doubt && number < FIRST_USER_OID && !INFERRED.contains(&number)
     }
 
+    fn null(&self, found: &mut impl FnMut(Option<Hashed<'_>>)) {
+        if self.key.counts_null {
+            found(None);
+        }
+    }
+
     fn has_type(&self, number: u32) -> bool {
         match self.key.key_type {
             KeyType::Integer => INTEGERS.contains(&number),
@@ -177,9 +205,9 @@ impl Reader<'_> {
         }
     }
 
-    fn text(&self, value: &[u8], found: &mut impl FnMut(Hashed<'_>)) -> Option<()> {
+    fn text(&self, value: &[u8], found: &mut impl FnMut(Option<Hashed<'_>>)) -> Option<()> {
         if self.key.origin != Origin::Array {
-            found(self.one_text(value)?);
+            found(Some(self.one_text(value)?));
             return Some(());
         }
         let mut rest = value.strip_prefix(b"{")?.strip_suffix(b"}")?;
@@ -193,13 +221,18 @@ impl Reader<'_> {
                     let (element, after) = plain.split_at(memchr::memchr(b',', plain).unwrap_or(plain.len()));
                     let element = Some(element.trim_ascii())
                         .filter(|word| !word.iter().any(|byte| b"{}\"\x0b".contains(byte)))?;
-                    // With `array_nulls = off` it is a text.
-                    let is_null = element.eq_ignore_ascii_case(b"null") && self.key.key_type != KeyType::Text;
+                    // With `array_nulls = off` it is a text. The guard notices that for a row that is stored.
+                    let (is_null, is_text) = (
+                        element.eq_ignore_ascii_case(b"null"),
+                        self.key.key_type == KeyType::Text,
+                    );
+                    let is_null = is_null && (!is_text || self.key.counts_null);
                     (Some(element).filter(|_| !is_null), after)
                 }
             };
-            if let Some(element) = element {
-                found(self.one_text(element).filter(|_| !element.contains(&b'\\'))?);
+            match element {
+                Some(element) => found(Some(self.one_text(element).filter(|_| !element.contains(&b'\\'))?)),
+                None => self.null(found),
             }
             rest = if after.is_empty() {
                 after
@@ -222,9 +255,9 @@ impl Reader<'_> {
         }
     }
 
-    fn binary(&self, value: &[u8], found: &mut impl FnMut(Hashed<'_>)) -> Option<()> {
+    fn binary(&self, value: &[u8], found: &mut impl FnMut(Option<Hashed<'_>>)) -> Option<()> {
         if self.key.origin != Origin::Array {
-            found(self.one_binary(value)?);
+            found(Some(self.one_binary(value)?));
             return Some(());
         }
         // Dimensions, flags, the type of the elements, and the bounds of each dimension.
@@ -234,8 +267,9 @@ impl Reader<'_> {
             let length = usize::try_from(i32::from_be_bytes(*length)).ok();
             let element;
             (element, rest) = after.split_at_checked(length.unwrap_or_default())?;
-            if length.is_some() {
-                found(self.one_binary(element)?);
+            match length {
+                Some(_) => found(Some(self.one_binary(element)?)),
+                None => self.null(found),
             }
         }
         self.has_type(u32::from_be_bytes(*of_type)).then_some(())

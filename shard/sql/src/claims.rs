@@ -89,9 +89,13 @@ impl<'a> Router<'a> {
             return;
         };
         self.claims_updated(insert.relation(), conflict.target_list());
-        let table = insert.relation().map(|relation| self.tables.meaning(relation));
+        let table = insert
+            .relation()
+            .map(|relation| (relation, self.tables.meaning(relation)));
         let is_shard_key = |column: Node<'_>| match (column, table) {
-            (Node::IndexElem(element), Some(Resolved::Sharded(table, _))) => element.name() == Some(&table.key),
+            (Node::IndexElem(element), Some((relation, Resolved::Sharded(table, _)))) => {
+                element.name() == Some(self.tables.key_column(relation, table))
+            }
             _ => false,
         };
         if claims
@@ -113,6 +117,14 @@ impl<'a> Router<'a> {
         let has = |name: &str| copy.attlist().is_empty() || copy.attlist().iter().any(|it| it.as_str() == Some(name));
         let relation = copy.relation().filter(|_| copy.is_from);
         self.claims(relation, |key| key.drawn.as_ref().is_none_or(|(name, _)| has(name)));
+        self.offers_rows(relation);
+    }
+
+    /// The sums of a load into a child are compared when its claims are searched for.
+    pub(crate) fn offers_rows(&mut self, relation: Option<&RangeVar>) {
+        if relation.is_some_and(|relation| self.tables.is_child(relation)) {
+            (self.route.offers_rows, self.route.claims) = (true, self.route.claims.max(Claims::Given));
+        }
     }
 
     pub(crate) fn claims_merged(&mut self, relation: Option<&RangeVar>) {

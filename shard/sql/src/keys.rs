@@ -17,6 +17,14 @@ pub struct Key {
     pub value: Value,
     /// What the statement does with the value.
     pub origin: Origin,
+    /// Whether a NULL is stored, and so has a shard.
+    pub counts_null: bool,
+}
+
+impl Key {
+    pub(crate) fn or_null(self, counts_null: bool) -> Self {
+        Key { counts_null, ..self }
+    }
 }
 
 /// Where the value of a key stands.
@@ -87,6 +95,7 @@ impl Values<'_> {
             key_type,
             value,
             origin,
+            counts_null: false,
         })
     }
 

@@ -26,12 +26,14 @@ mod keys;
 mod lexer;
 mod located;
 mod names;
+mod new_keys;
 mod obstacle;
 mod pieces;
 mod redirects;
 mod restrictions;
 mod route;
 mod scope;
+mod script;
 mod seed;
 mod split;
 mod statements;
@@ -45,14 +47,17 @@ pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use keys::{Key, Origin, Text, Value, Variables};
 pub use lexer::{Token, TokenKind, tokens};
 pub use located::{By, Located, Locator, Locators, Sought, Usage};
+pub use names::{SIZE_COLUMNS, SIZE_FUNCTIONS};
+pub use new_keys::NewKeys;
 pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use redirects::{Moments, Redirected, Redirects, Timed, TimedColumns, TimedTables};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
+pub use script::{STAGE_ROWS, Script, ScriptNeed, ScriptStep, StepRole, StepTag};
 pub use seed::{Seed, Seeds};
-pub use split::{Drawn, Ids, InsertRows, RowSource, Split, names_last_value};
+pub use split::{Child, Drawn, Ids, InsertRows, RowSource, Split, names_last_value};
 pub use tables::{
-    Argument, Distribution, Footprint, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Shards, Tables,
-    UniqueKey,
+    Argument, Distribution, Footprint, ForeignKey, KeyType, Loans, LooseKey, Numbered, Relation, Sharded, Shards,
+    Tables, UniqueKey,
 };

@@ -92,7 +92,7 @@ impl Seeking {
     pub(crate) fn suits(statement: Node<'_>) -> bool {
         match statement {
             Node::ExplainStmt(explain) => Seeking::suits(explain.query()),
-            Node::SelectStmt(_) | Node::UpdateStmt(_) | Node::DeleteStmt(_) => true,
+            Node::SelectStmt(_) | Node::InsertStmt(_) | Node::UpdateStmt(_) | Node::DeleteStmt(_) => true,
             _ => false,
         }
     }

@@ -7,11 +7,24 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, FuncCall, RangeVar};
 use pg_raw_parse::raw::LockClauseStrength;
 
+use crate::new_keys;
 use crate::restrictions::KeyRestrictions;
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
-use crate::{Argument, Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, Seed, Shards, Value};
+use crate::{
+    Argument, Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, STAGE_ROWS, Seed, Shards, Value,
+};
+
+/// The columns of the catalogue that have the size of a table.
+pub const SIZE_COLUMNS: [&str; 4] = ["reltuples", "relpages", "n_live_tup", "n_dead_tup"];
+/// The functions that give it.
+pub const SIZE_FUNCTIONS: [&str; 4] = [
+    "pg_relation_size",
+    "pg_table_size",
+    "pg_indexes_size",
+    "pg_total_relation_size",
+];
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -80,19 +93,31 @@ impl Router<'_> {
                 self.writes(insert.relation());
                 self.upserts(insert);
                 self.claims_inserted(insert);
+                if matches!(insert.select_stmt(), Node::SelectStmt(rows) if rows.values_lists().is_empty()) {
+                    self.offers_rows(insert.relation());
+                }
             }
             Node::UpdateStmt(update) => {
                 self.writes(update.relation());
                 self.claims_updated(update.relation(), update.target_list());
+                new_keys::of_update(self, update);
             }
-            Node::DeleteStmt(delete) => self.writes(delete.relation()),
+            Node::DeleteStmt(delete) => {
+                self.writes(delete.relation());
+                new_keys::of_delete(self, delete.relation());
+            }
             Node::MergeStmt(merge) => {
                 self.writes(merge.relation());
                 self.claims_merged(merge.relation());
             }
             Node::FuncCall(call) => self.call(call),
             // `t.f` and `(value).f` can mean `f(t)`.
-            Node::ColumnRef(column) => self.may_call(column.fields().iter().skip(1)),
+            Node::ColumnRef(column) => {
+                let name = column.fields().iter().next_back().and_then(Node::as_str);
+                self.route.asks_size |= name.is_some_and(|name| SIZE_COLUMNS.contains(&name));
+                self.may_call(column.fields().iter().skip(1));
+            }
+            Node::CommonTableExpr(cte) => self.route.writes_in_with |= !matches!(cte.ctequery(), Node::SelectStmt(_)),
             Node::A_Indirection(value) => self.may_call(value.indirection().iter()),
             Node::TypeName(name) => self.runs_code_of(&self.tables.reads, &self.tables.seeds.reads, type_name(name)),
             Node::JsonFuncExpr(_) => self.may_be_own(&["json_value", "json_query", "json_exists"]),
@@ -108,13 +133,21 @@ impl Router<'_> {
         let name = relation.relname().unwrap_or_default();
         self.has_names = true;
         let meaning = self.tables.meaning(relation);
+        self.has_table |= !matches!(meaning, Resolved::NoRows) || !self.tables.named(None, name).is_empty();
         self.route.tenants.has_others |= !matches!(meaning, Resolved::Tenant);
         match meaning {
             Resolved::Tenant => self.uses_tenant(relation),
             Resolved::NoRows | Resolved::Reference => {}
             Resolved::Main => self.needs_main(name),
-            Resolved::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
+            Resolved::Sharded(table, _) => {
+                self.route.sharded_names += 1;
+                self.needs_all(obstacle(
+                    name.to_owned(),
+                    self.tables.key_column(relation, table).to_owned(),
+                ));
+            }
             Resolved::Several => {
+                self.route.sharded_names += 1;
                 self.needs_main(name);
                 self.needs_all(Some(Obstacle::Ambiguous(name.to_owned())));
             }
@@ -130,6 +163,7 @@ impl Router<'_> {
             key_type: KeyType::Text,
             value: Value::Constant(schema.to_owned()),
             origin: Origin::Compared,
+            counts_null: false,
         }));
     }
 
@@ -173,6 +207,7 @@ impl Router<'_> {
         let (name, tables) = (function_name(call), self.tables);
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
+        self.route.asks_size |= SIZE_FUNCTIONS.contains(&name);
         self.uses_seed(tables.seeds.of_call(name));
         let arguments = tables.key_arguments(name);
         self.route.tenants.has_others |= !arguments.is_empty();
@@ -191,10 +226,11 @@ impl Router<'_> {
         {
             self.route.keys.extend(keys);
             footprint.shards = Shards::None;
-            self.claims_by_code();
+            self.runs_sharded_code();
         }
         match name {
             "setval" => self.sets_sequence = true,
+            STAGE_ROWS if call.funcname().len() == 2 => self.needs_all(Some(Obstacle::Utility)),
             _ => footprint = footprint.and(Footprint::of_built_in(name)),
         }
         self.runs(name, footprint);
@@ -212,6 +248,11 @@ impl Router<'_> {
         }
     }
 
+    fn runs_sharded_code(&mut self) {
+        self.route.has_sharded_code = true;
+        self.claims_by_code();
+    }
+
     fn uses_seed(&mut self, seed: Seed) {
         self.route.seed = self.route.seed.and(seed);
     }
@@ -225,7 +266,7 @@ impl Router<'_> {
             self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
         }
         if footprint.shards != Shards::None {
-            self.claims_by_code();
+            self.runs_sharded_code();
         }
         match footprint.shards {
             Shards::None => {}

@@ -13,12 +13,12 @@ use std::ptr;
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, WithClause};
 
-use crate::inserted::{column, key_position, listed, unnested};
+use crate::inserted::{inserted_keys, key_position};
 use crate::keys::Values;
 use crate::located::Seeking;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, wants_unmatched_targets, with_clause};
-use crate::{JoinSide, Key, Origin, Tables, Usage};
+use crate::{By, JoinSide, Key, Locator, Sharded, Tables, Usage};
 use conditions::{Condition, Side};
 use items::{Item, Scope, Table};
 
@@ -271,18 +271,20 @@ impl<'a> KeyRestrictions<'a> {
         let Some(Table { relation, sharded, .. }) = level.items.first().and_then(|item| item.table) else {
             return level;
         };
-        let (Node::SelectStmt(rows), Some(position)) = (insert.select_stmt(), key_position(insert, sharded)) else {
+        let (Node::SelectStmt(rows), Some(_)) = (insert.select_stmt(), key_position(insert, sharded, self.tables))
+        else {
             self.inserted.push((relation, false));
             return level;
         };
-        let key = |value: Option<Node<'_>>| self.values.key(value?, sharded.key_type, Origin::Inserted);
-        let keys = match (unnested(rows, position), listed(rows, position)) {
-            (Some(array), _) => self.values.array(array, sharded.key_type),
-            (None, Some(list)) => column(list.rows, list.position).into_iter().map(key).collect(),
-            (None, None) => column(rows, position).into_iter().map(key).collect(),
+        let is_restricted = match inserted_keys(insert, sharded, self.tables, self.values) {
+            Some(keys) if sharded.is_child() => self.seek_parents(relation, sharded, keys),
+            Some(keys) => {
+                self.keys.extend(keys);
+                true
+            }
+            None => false,
         };
-        if let Some(keys) = keys {
-            self.keys.extend(keys);
+        if is_restricted {
             self.key_restricted.insert(ptr::from_ref(relation));
             level.items[0].is_key_restricted.set(true);
         } else {
@@ -290,5 +292,20 @@ impl<'a> KeyRestrictions<'a> {
             self.inserted.push((relation, only_adds));
         }
         level
+    }
+
+    /// Returns whether a server can find the parents of a child's new rows.
+    fn seek_parents(&mut self, relation: &RangeVar, child: &Sharded, keys: Vec<Key>) -> bool {
+        let (column, tables) = (self.tables.key_column(relation, child), self.tables);
+        let is_followed = |locator: &&Locator| {
+            matches!(&locator.by, By::ForeignKey(own, _) if own == column)
+                && relation.schemaname().is_none_or(|schema| schema == locator.schema)
+        };
+        let locators = relation.relname().and_then(|name| tables.locators.get(name));
+        let found = locators.into_iter().flatten().find(is_followed);
+        let found = found.filter(|_| !keys.is_empty()).zip(self.seeking.as_mut());
+        found
+            .map(|(locator, seeking)| seeking.add(locator, keys, true))
+            .is_some()
     }
 }

@@ -10,12 +10,13 @@ use pg_raw_parse::{Node, StmtList};
 use crate::broadcast::body;
 use crate::keys::Values;
 use crate::located::Seeking;
+use crate::script::may_expand;
 use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
 use crate::{
-    Broadcast, ByName, Claims, Key, Located, Obstacle, Redirects, Seed, Tables, Text, TimedTables, Upsert, Value,
-    Variables,
+    Broadcast, ByName, Claims, Key, Located, NewKeys, Obstacle, Redirects, Script, Seed, Tables, Text, TimedTables,
+    Upsert, Value, Variables,
 };
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -40,6 +41,16 @@ pub struct Route {
     pub split: Option<Split>,
     /// Whether `shard/planner` may plan the text, if it needs several cells.
     pub crossing: Option<Crossing>,
+    /// The statements that can run in its place.
+    pub script: Option<Arc<Script>>,
+    /// Whether it names a relation of the application.
+    pub has_tables: bool,
+    /// Whether one of its statements does so after another has changed the schema.
+    pub uses_changed_schema: bool,
+    /// Whether it is a lone query that may ask for the size of a table.
+    pub asks_size: bool,
+    /// Whether a `WITH` query writes.
+    pub writes_in_with: bool,
     /// What the text may change in all cells.
     pub broadcast: Broadcast,
     /// Whether the text runs code that nobody has read. The server of `main` says afterwards if that has read sharded rows.
@@ -72,6 +83,14 @@ pub struct Route {
     pub upsert: Option<Upsert>,
     /// Whether an `EXECUTE` may have one.
     pub by_name: ByName,
+    /// Whether it loads a child, so that each cell may have to pick its rows by their parents.
+    pub offers_rows: bool,
+    /// The shard keys that it changes.
+    pub new_keys: NewKeys,
+    /// How often it names a sharded table.
+    pub sharded_names: usize,
+    /// Whether it runs code that uses one.
+    pub has_sharded_code: bool,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -134,7 +153,23 @@ impl Route {
         if tree.len() > 1 && text.sql.contains(char::REPLACEMENT_CHARACTER) {
             return Route::unparsed();
         }
-        Route::of_values(tree, text, tables, None)
+        let mut route = Route::of_values(tree, text, tables, None);
+        if tree.stmts().any(may_expand) {
+            route.literals_matter = true;
+            route.is_outdated |= tables.is_none();
+        }
+        route.script = tables.and_then(|tables| Script::of(tree, text.sql, &route, tables).map(Arc::new));
+        route
+    }
+
+    pub(crate) fn without_script(tree: &StmtList, text: Text<'_>, tables: &Tables) -> Self {
+        Route::of_values(tree, text, Some(tables), None)
+    }
+
+    /// Whether the text uses no sharded table, as far as the catalogue knows.
+    #[must_use]
+    pub fn needs_no_shard(&self) -> bool {
+        self.obstacle.is_none() && self.keys.is_empty() && self.tenants.names.is_empty()
     }
 
     /// The route of a statement of a function. Its variables count as parameters.
@@ -176,6 +211,9 @@ impl Route {
             let does = router.statement(statement.stmt());
             let is_broadcast = router.route.broadcast > Broadcast::None;
             router.route.broadcast = router.route.broadcast.max(before);
+            let has_table = std::mem::take(&mut router.has_table) && does == Does::UsesRows;
+            router.route.has_tables |= has_table;
+            router.route.uses_changed_schema |= has_table && before >= Broadcast::Block;
             let has_tenant = std::mem::take(&mut router.has_tenant);
             if std::mem::take(&mut router.sets_sequence) && (!has_tenant || lends) {
                 router.needs_main("setval");
@@ -220,6 +258,7 @@ impl Route {
             redirects: router.route.redirects.among(known),
             split: only.and_then(|statement| router.split(statement)),
             crossing: only.and_then(Crossing::of),
+            asks_size: router.route.asks_size && matches!(only, Some(Node::SelectStmt(_))),
             is_explain: matches!(only, Some(Node::ExplainStmt(_))),
             needs_block: matches!(only, Some(Node::DeclareCursorStmt(declare)) if declare.options & WITH_HOLD == 0),
             body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),

@@ -21,6 +21,10 @@ pub struct Split {
     /// The table's shard key, as SQL.
     key: String,
     key_type: KeyType,
+    /// Whether a row with a NULL there has a shard.
+    is_nullable: bool,
+    /// If that column is a foreign key, which the table follows.
+    pub child: Option<Child>,
     /// The place of the key among the columns that it names, or among all.
     position: Option<usize>,
     /// The other columns that a sequence fills.
@@ -29,6 +33,15 @@ pub struct Split {
     overrides: bool,
     /// Where the statement's rows come from.
     pub source: RowSource,
+}
+
+/// How the new rows of a child find their cells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Child {
+    /// [`LooseKey::parent_shard`](crate::LooseKey::parent_shard).
+    function: String,
+    /// The values of its foreign key in the order of the rows, if all are plain.
+    pub keys: Vec<Key>,
 }
 
 /// Where the rows of a statement come from.
@@ -122,13 +135,51 @@ impl Split {
     /// `are_left_out` it takes all other rows, also those without a key. So each row reaches one cell, whose guard checks it.
     #[must_use]
     pub fn filtered(&self, sql: &[u8], bits: &str, are_left_out: bool) -> Option<Vec<u8>> {
-        let (all, not) = (pieces(sql, 0..sql.len())?, if are_left_out { "NOT " } else { "" });
-        let is_taken = |key: &str| {
-            format!(
-                "pg_catalog.get_bit(B'{bits}', synapse.shard_of({key}::{}))::pg_catalog.bool IS {not}TRUE",
-                self.key_type.sql()
-            )
-        };
+        let (not, of_type) = (if are_left_out { "NOT " } else { "" }, self.key_type.sql());
+        self.with_condition(sql, |key| match &self.child {
+            // No cell can tell a row without a parent from one of another cell.
+            Some(Child { function, .. }) => format!(
+                "synapse.takes_row({}B'{bits}', {function}({key}::{of_type}, false), {key}::pg_catalog.text)",
+                if are_left_out { "OPERATOR(pg_catalog.~) " } else { "" }
+            ),
+            None => {
+                let shard = self.shard_of(&format!("{key}::{of_type}"));
+                format!("pg_catalog.get_bit(B'{bits}', {shard})::pg_catalog.bool IS {not}TRUE")
+            }
+        })
+    }
+
+    /// [`Split::filtered`] for the rows of a child that have these parents, which are SQL.
+    #[must_use]
+    pub fn with_parents(&self, sql: &[u8], parents: &[&str], are_left_out: bool) -> Option<Vec<u8>> {
+        let (not, of_type) = (if are_left_out { "" } else { "NOT " }, self.key_type.sql());
+        let parents = format!("ARRAY[{}]::{of_type}[]", parents.join(", "));
+        self.with_condition(sql, |key| {
+            format!("pg_catalog.array_position({parents}, {key}::{of_type}) IS {not}NULL")
+        })
+    }
+
+    /// A query for the shards of a child's parents, which are SQL. It gives one array, with a NULL for each that its cell lacks.
+    #[must_use]
+    pub fn shards_of_parents(&self, parents: &[&str]) -> Option<String> {
+        Some(format!(
+            "SELECT ARRAY(SELECT {}(it, false) FROM pg_catalog.unnest(ARRAY[{}]::{}[]) AS it)",
+            self.child.as_ref()?.function,
+            parents.join(", "),
+            self.key_type.sql()
+        ))
+    }
+
+    fn shard_of(&self, key: &str) -> String {
+        match self.is_nullable {
+            true => format!("COALESCE(synapse.shard_of({key}), 0)"),
+            false => format!("synapse.shard_of({key})"),
+        }
+    }
+
+    /// `is_taken` gets the key's column.
+    fn with_condition(&self, sql: &[u8], is_taken: impl Fn(&str) -> String) -> Option<Vec<u8>> {
+        let all = pieces(sql, 0..sql.len())?;
         if self.source == RowSource::Copy {
             let (end, is_taken) = (all.last()?.at.end, is_taken(&self.key));
             return Some(
@@ -193,7 +244,8 @@ impl InsertRows<'_> {
             KeyType::Integer | KeyType::Uuid => "it".to_owned(),
         };
         let select = format!(
-            "SELECT pg_catalog.quote_nullable(it), synapse.shard_of({stored}), (SELECT synapse.last_draw({table})) FROM pg_catalog.unnest(ARRAY["
+            "SELECT pg_catalog.quote_nullable(it), {}, (SELECT synapse.last_draw({table})) FROM pg_catalog.unnest(ARRAY[",
+            self.split.shard_of(&stored)
         );
         [select.as_bytes(), &keys[..], b"]) AS it"].concat()
     }

@@ -20,6 +20,8 @@ pub(crate) struct Router<'a> {
     pub(crate) route: Route,
     /// Whether the present statement names a relation or a function.
     pub(crate) has_names: bool,
+    /// Whether it names a relation of the application.
+    pub(crate) has_table: bool,
     /// Whether the present statement names a table of a tenant.
     pub(crate) has_tenant: bool,
     /// Whether the present statement calls `setval`. Without loans, a tenant's sequences are used in its cell.
@@ -46,6 +48,7 @@ impl<'a> Router<'a> {
             values,
             route: Route::default(),
             has_names: false,
+            has_table: false,
             has_tenant: false,
             sets_sequence: false,
             needs_a_key: None,
@@ -119,7 +122,14 @@ impl<'a> Router<'a> {
             Node::CopyStmt(copy) => self.copy(copy),
             Node::CreateTableAsStmt(create) => {
                 self.creates(create.into().and_then(|into| into.rel()));
-                return self.statement(create.query());
+                let has_rows = create
+                    .into()
+                    .is_none_or(|into| !into.skip_data || into.rel().is_some_and(is_temporary));
+                return if has_rows {
+                    self.statement(create.query())
+                } else {
+                    Does::Other
+                };
             }
             Node::TruncateStmt(truncate) => self.truncate(truncate),
             Node::DoStmt(_) | Node::RefreshMatViewStmt(_) => self.broadcasts(Broadcast::Block, "this statement"),

@@ -19,8 +19,9 @@ const OF_ALL_CELLS: [&str; 8] = [
     "connectby",
 ];
 /// SynapseDB's functions that change the schema.
-const OF_SCHEMA: [&str; 5] = [
+const OF_SCHEMA: [&str; 6] = [
     "shard_table",
+    "shard_child",
     "unshard_table",
     "reference_table",
     "shard_schema",
@@ -83,6 +84,23 @@ pub struct Tables {
     /// Whether some function may give a value to a unique column that a server would fill.
     #[serde(deserialize_with = "if_sent")]
     pub code_gives_ids: bool,
+    /// For each bare name: the schemas in which that table is a child, or has a key that may be NULL.
+    #[serde(deserialize_with = "if_sent")]
+    pub loose_keys: HashMap<String, Vec<(String, LooseKey)>>,
+    /// Whether the `ON DELETE` of some foreign key gives a shard key another value.
+    #[serde(deserialize_with = "if_sent")]
+    pub has_cascading_keys: bool,
+}
+
+/// The column that decides the shard of a row, if that is no plain shard key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LooseKey {
+    /// The column's name.
+    pub column: String,
+    /// Whether it may be NULL. Such a row has shard 0.
+    pub is_nullable: bool,
+    /// If the column is the foreign key that a child follows: the function that gives the shard for one of its values.
+    pub parent_shard: Option<String>,
 }
 
 /// What a route needs to know of the sequences that cells share.
@@ -136,7 +154,7 @@ pub enum Distribution {
 /// A sharded table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharded {
-    /// The column that is the shard key.
+    /// The column that is the shard key. It is empty for a child, whose other fields are about its [`LooseKey`].
     pub key: String,
     /// How the key is hashed.
     pub key_type: KeyType,
@@ -320,6 +338,22 @@ impl Tables {
         }
     }
 
+    /// For a name that [means](Tables::meaning) a sharded table.
+    pub(crate) fn loose_key(&self, relation: &RangeVar) -> Option<&LooseKey> {
+        let mut all = self.loose_keys.get(relation.relname()?)?.iter();
+        let found = all.find(|(schema, _)| relation.schemaname().is_none_or(|named| named == schema));
+        found.map(|(_, key)| key)
+    }
+
+    /// The column that decides the shard of a row of this table.
+    pub(crate) fn key_column<'a>(&'a self, relation: &RangeVar, table: &'a Sharded) -> &'a str {
+        self.loose_key(relation).map_or(&table.key, |key| &key.column)
+    }
+
+    pub(crate) fn is_child(&self, relation: &RangeVar) -> bool {
+        matches!(self.meaning(relation), Resolved::Sharded(table, _) if table.is_child())
+    }
+
     /// `None` unless all tables that this name can mean are alike.
     pub(crate) fn timed(&self, schema: Option<&str>, name: &str) -> Option<TimedColumns> {
         let is_meant = |(schemas, _): &&(Vec<String>, _)| match schema {
@@ -352,11 +386,23 @@ impl Tables {
             [] if may_be(Distribution::Reference) => Resolved::Reference,
             [] => Resolved::NoRows,
             [one] if all.len() == 1 => Resolved::Sharded(one, Some(&all[0].schema)),
-            [one, ..] if sharded.len() == all.len() && sharded.iter().all(|table| form(table) == form(one)) => {
+            [one, ..]
+                if sharded.len() == all.len()
+                    && sharded.iter().all(|table| form(table) == form(one))
+                    && !self.loose_keys.contains_key(name) =>
+            {
                 Resolved::Sharded(one, None)
             }
             _ => Resolved::Several,
         }
+    }
+}
+
+impl Sharded {
+    /// Whether it follows a foreign key, in the place of a shard key.
+    #[must_use]
+    pub fn is_child(&self) -> bool {
+        self.key.is_empty()
     }
 }
 

@@ -36,15 +36,44 @@ pub struct TableKind {
     pub table: String,
     /// Its kind.
     pub kind: Kind,
-    /// The column that decides the shard of a row. Only a sharded table has one.
+    /// The column that decides the shard of a row. Only a sharded table has one, unless it is a child.
     #[serde(default)]
     pub shard_key: Option<String>,
+    /// For a child: the column of the foreign key whose row decides its shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
     /// Whether a unique or exclusion constraint may hold in each cell only.
     #[serde(default)]
     pub per_cell: bool,
+    /// In a request: the indexes of those that may. They get the comment `synapse: per cell`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys_per_cell: Vec<String>,
     /// Whether the name of the schema is the shard key, in place of a column.
     #[serde(default)]
     pub by_schema: bool,
+}
+
+impl TableKind {
+    /// A table of this kind, without a key.
+    #[must_use]
+    pub fn of(table: &str, kind: Kind) -> Self {
+        TableKind {
+            table: table.to_owned(),
+            kind,
+            shard_key: None,
+            follows: None,
+            per_cell: false,
+            keys_per_cell: Vec::new(),
+            by_schema: false,
+        }
+    }
+
+    pub(crate) fn sharded(table: &str, key: &str) -> Self {
+        TableKind {
+            shard_key: Some(key.to_owned()),
+            ..TableKind::of(table, Kind::Sharded)
+        }
+    }
 }
 
 impl fmt::Display for TableKind {
@@ -56,7 +85,10 @@ impl fmt::Display for TableKind {
             Kind::Sharded if self.by_schema => f.write_str("sharded by schema"),
             Kind::Sharded => {
                 let rest = if self.per_cell { ", unique per cell" } else { "" };
-                write!(f, "sharded by {}{rest}", self.shard_key.as_deref().unwrap_or_default())
+                match &self.follows {
+                    Some(column) => write!(f, "child by {column}{rest}"),
+                    None => write!(f, "sharded by {}{rest}", self.shard_key.as_deref().unwrap_or_default()),
+                }
             }
         }
     }

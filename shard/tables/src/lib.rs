@@ -1,12 +1,12 @@
 //! Which tables are sharded, and how large the shards are.
 //!
-//! *What it is.* A [`TableKind`] says how a table lies in the cells. [`plan`] finds what is in the way of new kinds, and
+//! *What it is.* A [`TableKind`] says how a table lies in the cells. [`propose`] chooses kinds, [`plan`] finds what is in their way, and
 //! [`change`] sets them on all nodes. [`sizes`] samples the shards, and [`locate`] finds the shard of a key.
 //!
 //! *The picture.* Floor 6. `synapsectl` -> HTTP -> this crate -> `engine/setup/sql/shard`, where an owner's SQL arrives too.
 //!
 //! *The laws.* **The schema fits**: no transaction commits a schema that several cells could not keep. **Equal keys stay
-//! together**: a foreign key joins only rows of one shard, and no row changes its shard. The server keeps both without its daemon.
+//! together**: a foreign key joins only rows of one shard. The server keeps both without its daemon.
 //!
 //! *What it is not.* It moves no row, and routes no statement.
 //!
@@ -14,8 +14,10 @@
 
 mod kinds;
 mod plan;
+mod proposal;
 mod sizes;
 
 pub use kinds::{Kind, TableKind, change, export, import, named, record_cell};
 pub use plan::{Obstacle, Plan, plan};
+pub use proposal::{Proposal, propose};
 pub use sizes::{Location, ShardSize, Sizes, locate, sizes};

@@ -1,20 +1,25 @@
 //! Tries new kinds in a transaction that never commits.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::BoxFuture;
 use postgres_protocol::escape::escape_identifier;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::error::Error;
+use synapse_engine_setup::HAS_CHILDREN;
 use tokio_postgres::Client;
 
 use crate::kinds::json;
 use crate::{Kind, Sizes, TableKind, sizes};
 
 const TRIGGERS: &str = "SELECT DISTINCT format('%I of %s', conname, root) FROM synapse.unpaired \
-    JOIN synapse.all_kinds USING (relation) WHERE is_child AND roots && $1::text[]::regclass[]::oid[] ORDER BY 1";
+    JOIN synapse.all_kinds USING (relation) WHERE is_child AND (form !~ 'child' OR columns <> ARRAY[key]) AND roots && $1::text[]::regclass[]::oid[] ORDER BY 1";
 /// True for those that `main` can lend. The schema of version 0.2.0 has this view too.
 const SEQUENCES: &str = "SELECT DISTINCT sequence::regclass::text, seqincrement > 0 AND seqcache = 1 AND NOT seqcycle \
     FROM synapse.numbered JOIN pg_sequence ON seqrelid = sequence WHERE relation = ANY ($1::text[]::regclass[]) ORDER BY 1";
+const UNIQUE_KEYS: &str = "SELECT format('%I of %s', index_name, root::regclass) FROM synapse.checked_keys \
+    WHERE relation = ANY ($1::text[]::regclass[]) AND drawn IS NULL ORDER BY 1";
 const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.
@@ -22,10 +27,16 @@ const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 pub struct Plan {
     /// The tables, with their new kinds.
     pub tables: Vec<TableKind>,
+    /// Of a proposal: why each table of the database has its kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reasons: BTreeMap<String, String>,
     /// What has to change first.
     pub obstacles: Vec<Obstacle>,
     /// Their foreign keys that do not pair the shard keys of their tables. A trigger checks each of their rows.
     pub checked_foreign_keys: Vec<String>,
+    /// Their unique keys for whose new values all other cells are asked.
+    #[serde(default)]
+    pub checked_unique_keys: Vec<String>,
     /// Their sequences whose numbers cells share. Those of two cells follow time only within a second.
     #[serde(default)]
     pub shared_sequences: Vec<String>,
@@ -64,13 +75,19 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
                 false => ranged_sequences.push(row.try_get(0)?),
             }
         }
+        let unique_keys = match client.query_opt(HAS_CHILDREN, &[]).await? {
+            Some(_) => client.query(UNIQUE_KEYS, &[&names]).await?,
+            None => Vec::new(),
+        };
         let mut obstacles = obstacles(client).await?;
         if client.query_opt(HAS_CELLS, &[]).await?.is_some() {
             obstacles.extend(needs_endpoint(&tables));
         }
         let plan = Plan {
             tables,
+            reasons: BTreeMap::new(),
             obstacles,
+            checked_unique_keys: unique_keys.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             shared_sequences,
             ranged_sequences,
@@ -93,9 +110,14 @@ fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
         };
         match (it.kind, it.by_schema) {
             (Kind::Sharded, false) => {
-                let key = text(it.shard_key.as_deref().unwrap_or_default());
+                let key = text(it.follows.as_ref().or(it.shard_key.as_ref()).map_or("", String::as_str));
+                let function = if it.follows.is_some() {
+                    "shard_child"
+                } else {
+                    "shard_table"
+                };
                 let rest = if it.per_cell { ", per_cell => true" } else { "" };
-                format!("synapse.shard_table({name}, {key}{rest})")
+                format!("synapse.{function}({name}, {key}{rest})")
             }
             (Kind::Sharded, true) => format!("synapse.shard_schema({name})"),
             (Kind::Reference, _) => format!("synapse.reference_table({name})"),
@@ -103,11 +125,14 @@ fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
             (Kind::Unsharded, true) => format!("synapse.unshard_schema({name})"),
         }
     };
+    let keys = tables.iter().flat_map(|it| &it.keys_per_cell);
+    let comments = keys.map(|key| format!("COMMENT ON INDEX {} IS 'synapse: per cell'; ", escape_identifier(key)));
     Some(Obstacle {
         table: tables.first()?.table.clone(),
         why: "the change must reach every cell, so it needs an endpoint".to_owned(),
         hint: format!(
-            "Run there, as the owner: SELECT {};",
+            "Run there, as the owner: {}SELECT {};",
+            String::from_iter(comments),
             Vec::from_iter(tables.iter().map(call)).join(", ")
         ),
     })

@@ -13,7 +13,7 @@ const SAMPLES: &str = "SELECT format('SELECT %s::int4, (count(*) / %s::numeric):
       FROM (SELECT *, least(1, greatest(134217728 / sum(bytes) OVER (), 262144.0 / bytes)) AS share \
               FROM synapse.all_kinds, pg_relation_size(relation) AS bytes WHERE relkind = 'r' AND shard IS NOT NULL AND bytes > 0) AS tables";
 const KEY_TYPES: &str = "SELECT key_type, array_agg(name ORDER BY name) FROM (\
-    SELECT key_type, relation::text FROM synapse.all_kinds WHERE key_type IS NOT NULL AND NOT relispartition \
+    SELECT key_type, relation::text FROM synapse.all_kinds WHERE key_type IS NOT NULL AND NOT relispartition AND form !~ 'child' \
     UNION ALL SELECT 'text', quote_ident(name) || '.*' FROM synapse.tenants WHERE name = $1::text) AS keyed (key_type, name) GROUP BY 1 ORDER BY 1";
 
 /// All shards.
@@ -67,7 +67,8 @@ pub fn sizes(client: &Client) -> BoxFuture<'_, Result<Sizes, Error>> {
         for table in client.query(SAMPLES, &[]).await? {
             sampled |= table.try_get::<_, bool>(1)?;
             for row in client.query_typed(table.try_get(0)?, &[]).await? {
-                if let Some(shard) = shards.get_mut(row.try_get::<_, i32>(0)?.cast_unsigned() as usize) {
+                let number = row.try_get::<_, Option<i32>>(0)?;
+                if let Some(shard) = number.and_then(|number| shards.get_mut(number.cast_unsigned() as usize)) {
                     shard.rows += row.try_get::<_, i64>(1)?.cast_unsigned();
                     shard.bytes += row.try_get::<_, i64>(2)?.cast_unsigned();
                 }

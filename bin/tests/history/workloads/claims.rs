@@ -86,20 +86,27 @@ impl Workload for Queue {
             .to_owned()
     }
 
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('queue', 'author');"
+    }
+
     fn clients(&self) -> &'static [Port] {
         &[Port::Writer; 2]
     }
 
     fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
-            let (receipts, sql) = if client.random.random() {
-                (&self.added, "INSERT INTO queue (author) VALUES ($1) RETURNING id")
-            } else {
-                let take = "UPDATE queue SET worker = $1 WHERE id =
-                    (SELECT id FROM queue WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING id";
-                (&self.taken, take)
+            let next = "SELECT id FROM queue WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
+            let take = format!("UPDATE queue SET worker = $1 WHERE id = ({next}) RETURNING id");
+            let (receipts, sql) = match client.random.random_range(0..4) {
+                0 => (&self.taken, take),
+                1 => (&self.taken, format!("WITH taken AS ({take}) SELECT id FROM taken")),
+                _ => (
+                    &self.added,
+                    "INSERT INTO queue (author) VALUES ($1) RETURNING id".to_owned(),
+                ),
             };
-            let receipt = claim(client, sql, &[]).await;
+            let receipt = claim(client, &sql, &[]).await;
             receipts.borrow_mut().push(receipt);
         })
     }

@@ -1,4 +1,4 @@
-//! Rows that go from owner to owner in one transaction, and statements that name them only by their primary key.
+//! Rows that go from owner to owner in one transaction, with their children, and statements that name them only by their primary key.
 
 use std::cell::RefCell;
 
@@ -12,9 +12,13 @@ use crate::checks::{Kind, Token, Violation};
 use crate::stage::Stage;
 
 const SEATS: i64 = 3;
-const READ: &str = "SELECT count(*) FROM seats WHERE seat = $1";
+const READS: [&str; 2] = [
+    "SELECT count(*) FROM seats WHERE seat = $1",
+    "SELECT count(*) FROM cushions WHERE seat = $1",
+];
+const HAND_OVER: &str = "UPDATE seats SET owner = $2 WHERE seat = $1";
 
-/// Each seat has one row at all times.
+/// Each seat has one row and one cushion at all times.
 #[derive(Default)]
 pub(super) struct Seats(RefCell<Vec<Violation>>);
 
@@ -26,14 +30,15 @@ async fn take(session: &mut Session, seat: i64, owner: Token) -> Result<(), Erro
         session
             .query("INSERT INTO seats VALUES ($1, $2)", &[seat, owner])
             .await?;
+        session.query("INSERT INTO cushions VALUES ($1)", &[seat]).await?;
     }
     session.commit("COMMIT").await
 }
 
 async fn read(session: &mut Session, begin: &str, seat: i64) -> Result<Vec<i64>, Error> {
     session.send(begin).await?;
-    let mut counts = session.query(READ, &[seat]).await?.concat();
-    counts.extend(session.query(READ, &[(seat + 1) % SEATS]).await?.concat());
+    let mut counts = session.query(READS[0], &[seat]).await?.concat();
+    counts.extend(session.query(READS[1], &[(seat + 1) % SEATS]).await?.concat());
     if !begin.is_empty() {
         session.send("COMMIT").await?;
     }
@@ -48,12 +53,14 @@ impl Workload for Seats {
     fn tables(&self) -> String {
         format!(
             "CREATE TABLE seats (seat bigint PRIMARY KEY, owner bigint NOT NULL);
-             INSERT INTO seats SELECT n, n FROM generate_series(0, {SEATS} - 1) n;"
+             INSERT INTO seats SELECT n, n FROM generate_series(0, {SEATS} - 1) n;
+             CREATE TABLE cushions (seat bigint PRIMARY KEY REFERENCES seats ON DELETE CASCADE);
+             INSERT INTO cushions SELECT seat FROM seats;"
         )
     }
 
     fn kinds(&self) -> &'static str {
-        "SELECT synapse.shard_table('seats', 'owner');"
+        "SELECT synapse.shard_table('seats', 'owner'), synapse.shard_child('cushions', 'seat');"
     }
 
     fn clients(&self) -> &'static [Port] {
@@ -67,9 +74,12 @@ impl Workload for Seats {
                 ["", "BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"],
             );
             let Some(begin) = begins.get(client.random.random_range(0..=begins.len())) else {
-                client
-                    .call(async |session, token| take(session, seat, token).await)
-                    .await;
+                let updates = client.random.random();
+                let change = async |session: &mut Session, token| match updates {
+                    true => session.alone(HAND_OVER, &[seat, token]).await.map(drop),
+                    false => take(session, seat, token).await,
+                };
+                client.call(change).await;
                 return;
             };
             let (call, counts) = client.call(async |session, _| read(session, begin, seat).await).await;
@@ -82,7 +92,10 @@ impl Workload for Seats {
 
     fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
         Box::pin(async move {
-            let mut seats = Vec::from_iter(stage.pairs("SELECT seat, owner FROM seats").await.iter().map(|it| it.0));
+            let stored = stage
+                .pairs("SELECT seat, owner FROM seats JOIN cushions USING (seat)")
+                .await;
+            let mut seats = Vec::from_iter(stored.iter().map(|it| it.0));
             seats.sort_unstable();
             let is_wrong = seats != Vec::from_iter(0..SEATS);
             let mut found = self.0.take();

@@ -82,6 +82,34 @@ async fn the_plan_names_every_obstacle_and_the_largest_shard() {
 }
 
 #[tokio::test]
+async fn a_column_alone_gives_each_table_a_kind_and_a_reason() {
+    let cluster = start(&[Server::Own]).await;
+    let more =
+        "ALTER TABLE items DROP customer_id; ALTER TABLE customers ADD UNIQUE (email); CREATE TABLE news (body text)";
+    cluster.run("n1", &format!("{SHOP}; {more}")).await;
+    has(
+        &ctl(&cluster, "table shard --by nobody", 2),
+        "no unsharded table has a column",
+    );
+    let plan = ctl(&cluster, "table shard --by customer_id", 5);
+    let shown = include_str!("../../../../docs/develop/shards.md").lines();
+    let table = shown.skip_while(|line| !line.contains("BECAUSE")).take(6);
+    for line in table.map(str::trim).chain(["unique key customers_email_key"]) {
+        has(&plan, line);
+    }
+    ctl(&cluster, "table shard --by customer_id --confirm", 0);
+    let kinds = "SELECT string_agg(concat(\"table\", ':', shard_key, follows), ' ' ORDER BY \"table\"::text) FROM synapse.table_kinds";
+    assert_eq!(
+        cluster.value("n1", kinds).await.unwrap(),
+        "countries: customers:id items:order_id orders:customer_id"
+    );
+    let line = "table shard customers:id --per-cell=customers_email_key";
+    ctl(&cluster, &format!("{line} --confirm"), 0);
+    assert!(!ctl(&cluster, line, 5).contains("unique key"));
+    ctl(&cluster, "table shard items:order_id --child --confirm", 0);
+}
+
+#[tokio::test]
 async fn a_bad_request_or_a_missing_node_changes_nothing() {
     let mut cluster = start(&[Server::Own; 2]).await;
     let odd = r#"CREATE SCHEMA b; CREATE TABLE b.items (a int PRIMARY KEY); CREATE TABLE "it's;" ("%s""" int PRIMARY KEY); INSERT INTO "it's;" VALUES (1)"#;

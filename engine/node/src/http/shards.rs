@@ -12,7 +12,7 @@ use synapse_engine_context::error::Error;
 use synapse_engine_context::sql;
 use synapse_engine_setup::HAS_KINDS;
 use synapse_shard_map::ShardSet;
-use synapse_shard_tables::{Kind, Location, Plan, Sizes, TableKind};
+use synapse_shard_tables::{Kind, Location, Plan, Proposal, Sizes, TableKind};
 use tokio_postgres::Client;
 
 use super::failure::Failure;
@@ -20,13 +20,18 @@ use crate::daemon::Daemon;
 
 /// The other nodes have fenced the tables already, so they only make triggers.
 const APPLY_MAX: Duration = Duration::from_secs(60);
-const KINDS: &str = "SELECT nspname || '.' || relname, json_build_object('table', relation, 'kind', kind, 'shard_key', shard_key, 'per_cell', per_cell, \
+const KINDS: &str = "SELECT nspname || '.' || relname, json_build_object('table', relation, 'kind', kind, \
+    CASE WHEN form ~ 'child' THEN 'follows' ELSE 'shard_key' END, shard_key, 'per_cell', per_cell, \
     'by_schema', tenant IS NOT NULL)::text FROM synapse.all_kinds JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace";
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SetKinds {
+    #[serde(default)]
     tables: Vec<TableKind>,
+    /// In the place of `tables`: the column of the tenant, by which each table gets a kind.
+    #[serde(default)]
+    by: Option<String>,
     /// Without it, or with an obstacle, nothing changes.
     #[serde(default)]
     confirm: bool,
@@ -65,15 +70,23 @@ pub(crate) async fn of(daemon: Arc<Daemon>, KeyQuery { key }: KeyQuery) -> Resul
 
 pub(crate) async fn set_kinds(
     daemon: Arc<Daemon>,
-    SetKinds { tables, confirm }: SetKinds,
+    SetKinds { tables, by, confirm }: SetKinds,
 ) -> Result<Json<Plan>, Failure> {
     let (shared, client) = (&daemon.shared, connect(&daemon).await?);
+    let Proposal { tables, reasons } = match by {
+        Some(_) if !tables.is_empty() => return Err(Failure::usage("expected either tables or by")),
+        Some(key) => propose(&client, &key).await?,
+        None => Proposal {
+            tables: resolve(&client, tables).await?,
+            ..Proposal::default()
+        },
+    };
     if !shared.schema.replicates() && tables.iter().any(|it| it.kind != Kind::Unsharded) {
         return Err(Failure::refused("schema changes are not replicated here")
             .hint("sharding needs [schema] changes = \"replicate\""));
     }
-    let tables = resolve(&client, tables).await?;
     let mut plan = synapse_shard_tables::plan(&client, tables).await.map_err(refusal)?;
+    plan.reasons = reasons;
     if confirm && plan.obstacles.is_empty() {
         let changed = synapse_shard_tables::change(&client, &plan.tables).await;
         changed.map_err(refusal)?;
@@ -86,6 +99,17 @@ pub(crate) async fn set_kinds(
         plan.done = true;
     }
     Ok(Json(plan))
+}
+
+async fn propose(client: &Client, key: &str) -> Result<Proposal, Failure> {
+    let proposal = synapse_shard_tables::propose(client, key).await.map_err(refusal)?;
+    match proposal.tables.is_empty() {
+        true => Err(Failure::unknown(format!(
+            "no unsharded table has a column {key:?} that can be a shard key"
+        ))
+        .hint("name it as it is stored; its type is an integer, text, varchar or uuid")),
+        false => Ok(proposal),
+    }
 }
 
 /// The kind of each sharded or reference table and partition, by `schema.table`.
@@ -119,17 +143,21 @@ async fn resolve(client: &Client, wanted: Vec<TableKind>) -> Result<Vec<TableKin
     for it in wanted {
         let name = &it.table;
         let is_sharded = it.kind == Kind::Sharded;
+        let (keys, is_per_cell) = (
+            it.shard_key.iter().chain(&it.follows).count(),
+            it.per_cell || !it.keys_per_cell.is_empty(),
+        );
         if it.by_schema {
-            if it.kind == Kind::Reference || it.shard_key.is_some() || it.per_cell {
+            if it.kind == Kind::Reference || keys > 0 || is_per_cell {
                 return Err(Failure::usage(format!(
                     "schema {name:?}: it can be sharded or unsharded, and takes neither shard_key nor per_cell"
                 )));
             }
             tables.push(it);
             continue;
-        } else if it.shard_key.is_some() != is_sharded || it.per_cell && !is_sharded {
+        } else if keys != usize::from(is_sharded) || is_per_cell && !is_sharded {
             return Err(Failure::usage(format!(
-                "table {name:?}: a sharded table needs shard_key, and no other takes it or per_cell"
+                "table {name:?}: a sharded table needs shard_key or follows, and no other takes these or per_cell"
             )));
         }
         let table = match &synapse_shard_tables::named(client, name).await?[..] {

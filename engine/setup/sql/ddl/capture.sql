@@ -101,6 +101,9 @@ DECLARE
     v_table   regclass;
     v_hint    text;
 BEGIN
+    IF tg_tag = 'REFRESH MATERIALIZED VIEW' THEN
+        PERFORM synapse.around_refresh(true);
+    END IF;
     IF NOT synapse.is_captured(tg_tag, 1) OR synapse.ddl_way() = 'alone' THEN
         RETURN;
     END IF;
@@ -164,10 +167,20 @@ AS $$
      WHERE synapse.noted('opened', NULL) IS NOT NULL
 $$;
 
+-- Whether all objects that the transaction has made, changed or dropped are temporary.
+CREATE OR REPLACE FUNCTION synapse.note_temporary(p_are boolean) RETURNS text
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT synapse.note('temporary', (p_are AND synapse.noted('temporary', 'true')::boolean)::text)
+     WHERE p_are IS NOT NULL
+$$;
+
 CREATE OR REPLACE FUNCTION synapse.ddl_drops() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
 AS $$
 BEGIN
+    PERFORM synapse.note_temporary(bool_and(is_temporary))
+       FROM pg_event_trigger_dropped_objects() WHERE original OR classid = 'pg_class'::regclass;
     IF synapse.ddl_way() = 'replay' AND synapse.noted('replaying', '') !~ 'EXTENSION'
        OR synapse.is_captured(tg_tag, 0) THEN
         PERFORM synapse.note('dropped',
@@ -289,7 +302,8 @@ BEGIN
         v_body := v_body || jsonb_build_object('view', v_table::regclass, 'contents', synapse.noted('contents', NULL));
     END IF;
     IF p_tag = 'REFRESH MATERIALIZED VIEW' THEN
-        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text));
+        PERFORM synapse.emit('refresh', v_summary,
+                             v_body || jsonb_build_object('text', synapse.spell_staged(v_table) || s.text));
         DELETE FROM synapse.stale_views WHERE view = v_table;
         RETURN true;
     END IF;
@@ -350,9 +364,13 @@ DECLARE
     s         synapse.statement;
     v_hint    text;
 BEGIN
+    PERFORM synapse.note_temporary(bool_and(schema_name IS NOT DISTINCT FROM 'pg_temp'))
+       FROM pg_event_trigger_ddl_commands();
     IF tg_tag ~ '^(CREATE |ALTER (TABLE|VIEW)|SELECT INTO|REVOKE)' THEN
         PERFORM synapse.grant_presets()
           WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
+    ELSIF tg_tag = 'REFRESH MATERIALIZED VIEW' THEN
+        PERFORM synapse.around_refresh(false);
     END IF;
     IF NOT synapse.is_captured(tg_tag, -1) THEN
         RETURN;

@@ -170,17 +170,19 @@ DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
                             synapse.refuse_unseen, synapse.number_again, synapse.refuse_unchecked,
-                            synapse.put_times}';
+                            synapse.put_times, synapse.change_key}';
+    -- Each of these has a function of its own.
+    v_written text := '^!?synapse_shard_(key|child)_';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
         UPDATE pg_trigger
            SET tgisinternal = true,
                tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R'
-                                WHEN tgfoid = ANY (v_guards) OR tgname ~ '^synapse_shard_key_' THEN 'O'
+                                WHEN tgfoid = ANY (v_guards) OR tgname ~ v_written THEN 'O'
                                 ELSE tgenabled END
          WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
-           AND (tgfoid = ANY (v_guards || 'synapse.fenced'::regproc) OR tgname ~ '^synapse_shard_key_');
+           AND (tgfoid = ANY (v_guards || 'synapse.fenced'::regproc) OR tgname ~ v_written);
         PERFORM synapse.note('guards', NULL);
         RETURN;
     END IF;
@@ -191,7 +193,7 @@ BEGIN
             UPDATE pg_trigger t SET tgisinternal = false
               FROM pg_class c
              WHERE c.oid = tgrelid
-               AND ((tgfoid = ANY (v_guards) OR tgisinternal AND tgname ~ '^synapse_shard_key_')
+               AND ((tgfoid = ANY (v_guards) OR tgisinternal AND tgname ~ v_written)
                     AND strpos(v_text, lower(relname)) > 0
                     OR tgfoid = 'synapse.fenced'::regproc)
             RETURNING t.oid)

@@ -47,9 +47,8 @@ AS $$
                                       FROM pg_trigger JOIN pg_locks ON relation = tgrelid AND pid = pg_backend_pid())))
 $$;
 
--- For the deciding branch of a change of all cells that cannot be prepared. It asks to commit, and takes the DDL lock
--- for that. True if it has only written rows and temporary objects, and its commit is provisional instead.
-CREATE OR REPLACE FUNCTION synapse.decide_unprepared() RETURNS boolean
+-- What a transaction has done to temporary objects needs no undoing. True if it has otherwise only written rows.
+CREATE OR REPLACE FUNCTION synapse.forget_temporary() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -57,16 +56,26 @@ BEGIN
         SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation
          WHERE pid = pg_backend_pid() AND (relation = 'synapse.ddl_outbox'::regclass AND mode = 'RowExclusiveLock'
                                            OR relpersistence = 'p' AND mode = 'AccessExclusiveLock')) THEN
+        RETURN false;
+    END IF;
+    PERFORM synapse.note('replicates', NULL);
+    RETURN true;
+END $$;
+
+-- For the deciding branch of a change of all cells that cannot be prepared. It asks to commit, and takes the DDL lock
+-- for that. True if it has only written rows and temporary objects, and its commit is provisional instead.
+CREATE OR REPLACE FUNCTION synapse.decide_unprepared() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT synapse.forget_temporary() THEN
         PERFORM synapse.note('carried', NULL), synapse.ask('{}', '{}', '{}');
         IF synapse.ends_with_term() THEN
             PERFORM synapse.ask_to_commit();
             RETURN false;
         END IF;
-    ELSE
-        PERFORM synapse.note('replicates', NULL);
-        IF synapse.provisional(false) THEN
-            RETURN true;
-        END IF;
+    ELSIF synapse.provisional(false) THEN
+        RETURN true;
     END IF;
     RAISE serialization_failure USING MESSAGE = 'this node is no longer the writer', HINT = 'Retry the transaction.';
 END $$;

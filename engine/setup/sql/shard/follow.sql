@@ -39,6 +39,23 @@ EXCEPTION
     WHEN SQLSTATE 'SY000' THEN RETURN false;
 END $$;
 
+-- With p_key the caller is the daemon.
+CREATE OR REPLACE FUNCTION synapse.require_admitted(p_batch text, p_key bytea) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.require_key(p_key) WHERE p_key IS NOT NULL;
+    IF NOT EXISTS (SELECT FROM synapse.admitted
+                    WHERE digest = sha256(textsend(p_batch))
+                      AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp()
+                               ELSE pid = 0 END) THEN
+        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read'
+           OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
+            RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
+        END IF;
+    END IF;
+END $$;
+
 -- A table's columns in their order. Without p_all only those that can be inserted.
 CREATE OR REPLACE FUNCTION synapse.spell_columns(p_table regclass, p_all boolean) RETURNS text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
@@ -78,11 +95,20 @@ CREATE OR REPLACE FUNCTION synapse.spell_writes(p_kind text, p_table regclass, p
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    c record;
+    v_key  text := synapse.spell_same_key(p_table, 'o');
+    -- Without a key any one of the equal rows is meant.
+    v_same text := coalesce(v_key, format('t.ctid = (SELECT e.ctid FROM ONLY %s e WHERE concat(e.*) = concat(o) '
+                                          'LIMIT 1)', p_table));
+    c      record;
 BEGIN
-    IF p_kind = 'delete' THEN
-        RETURN format('DELETE FROM ONLY %s t USING unnest(%L::%1$s[]) o WHERE %3$s',
-                      p_table, p_old, synapse.spell_same_key(p_table, 'o'));
+    IF p_kind = 'delete' AND v_key IS NULL THEN
+        RETURN format('DO %L', format('#variable_conflict use_variable
+                                       DECLARE olds %1$s[] := %2$L; o %1$s;
+                                       BEGIN FOR i IN 1 .. cardinality(olds) LOOP
+                                           o := olds[i]; DELETE FROM ONLY %1$s t WHERE %3$s;
+                                       END LOOP; END', p_table, p_old, v_same));
+    ELSIF p_kind = 'delete' THEN
+        RETURN format('DELETE FROM ONLY %s t USING unnest(%L::%1$s[]) o WHERE %3$s', p_table, p_old, v_key);
     ELSIF p_kind <> 'update' THEN
         RETURN format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM unnest(%3$L::%1$s[]) n',
                       p_table, synapse.spell_columns(p_table, false), p_new);
@@ -104,7 +130,7 @@ BEGIN
          END LOOP; END',
         p_table, p_old, p_new,
         coalesce('UPDATE ONLY ' || p_table || ' t SET ' || c.assignments, 'PERFORM FROM ONLY ' || p_table || ' t'),
-        synapse.spell_same_key(p_table, 'o'), concat(c.same_row, c.same_identity),
+        v_same, concat(c.same_row, c.same_identity),
         format('another cell cannot update this row of the reference table %s', p_table),
         'Its row differs, or the row has got a new identity. Delete the row, and insert it again.'));
 END $$;
@@ -228,16 +254,7 @@ AS $$
 DECLARE
     r record;
 BEGIN
-    PERFORM synapse.require_key(p_key) WHERE p_key IS NOT NULL;
-    IF NOT EXISTS (SELECT FROM synapse.admitted
-                    WHERE digest = sha256(textsend(p_batch))
-                      AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp()
-                               ELSE pid = 0 END) THEN
-        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read'
-           OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
-            RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
-        END IF;
-    END IF;
+    PERFORM synapse.require_admitted(p_batch, p_key);
     -- A schema change may have to wait for a part that has this lock, and would hold the turn meanwhile.
     PERFORM pg_advisory_xact_lock({lock broadcast}), pg_logical_emit_message(true, 'synapse-follow', p_batch);
     FOR r IN WITH items AS (

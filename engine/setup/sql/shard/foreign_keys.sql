@@ -1,4 +1,4 @@
--- A foreign key between sharded tables joins rows of equal shard key.
+-- A foreign key between sharded tables joins rows of equal shard key, or of one shard if either is a child.
 -- If it does not pair both keys, triggers see to that.
 
 -- PostgreSQL's own triggers of such foreign keys, each of which needs one of ours. NO ACTION also lets a referenced row
@@ -10,15 +10,21 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.unpaired', $view$
            CASE WHEN e.is_child THEN f.conkey ELSE f.confkey END AS columns, f.conrelid, f.confrelid
       FROM synapse.all_kinds c
       JOIN pg_catalog.pg_constraint f ON f.conrelid = c.relation AND f.contype = 'f'
-      JOIN synapse.all_kinds p ON p.relation = f.confrelid AND p.key_type = c.key_type
+      JOIN synapse.all_kinds p
+        ON p.relation = f.confrelid AND (p.key_type = c.key_type OR (p.follows OR c.follows) AND p.key + c.key > 0)
       JOIN pg_catalog.pg_trigger g ON g.tgconstraint = f.oid
       JOIN (VALUES ('"RI_FKey_check_ins"'::pg_catalog.regproc, 'INSERT', true), ('"RI_FKey_check_upd"', 'UPDATE', true),
                    ('"RI_FKey_noaction_del"', 'DELETE', false), ('"RI_FKey_noaction_upd"', 'UPDATE', false))
                AS e (function, event, is_child)
         ON e.function = g.tgfoid
      WHERE CASE WHEN e.is_child THEN c.relkind ELSE p.relkind END = 'r'
-       AND pg_catalog.array_position(f.conkey, c.key)
-           IS DISTINCT FROM coalesce(pg_catalog.array_position(f.confkey, p.key), 0)
+       AND CASE WHEN c.follows AND f.conkey = ARRAY[c.key] AND p.root = (
+                         SELECT confrelid FROM pg_catalog.pg_constraint WHERE oid = synapse.followed_key(c.relation))
+                -- The child's guard has found the parent, unless that comes later.
+                THEN f.condeferrable OR NOT e.is_child
+                ELSE p.follows OR c.follows
+                     OR pg_catalog.array_position(f.conkey, c.key)
+                        IS DISTINCT FROM coalesce(pg_catalog.array_position(f.confkey, p.key), 0) END
 $view$); END $$;
 
 -- With the exact types, no other operator of that schema can match better.
@@ -46,10 +52,14 @@ DECLARE
     a record;
     b record;
 BEGIN
-    SELECT f.conname, p.root, c.root, p.shard_key, c.shard_key, concat_ws(', ', p.form, c.form)
+    SELECT f.conname, coalesce(p.root, f.confrelid), c.root, p.shard_key, c.shard_key, concat_ws(', ', p.form, c.form)
       INTO name, parent, child, parent_key, child_key, forms;
-    differ := format('p.%I::%s <> c.%I::%2$s%4$s',
-                     p.shard_key, p.key_type, c.shard_key, CASE p.key_type WHEN 'text' THEN ' COLLATE "C"' END);
+    differ := CASE WHEN p.key IS NULL THEN 'false'
+                   WHEN p.follows OR c.follows
+                   THEN format('((%s) <> (%s)) IS TRUE', coalesce(synapse.spell_shard(p.relation, 'p'), '0'),
+                               coalesce(synapse.spell_shard(c.relation, 'c'), '0'))
+                   ELSE format('p.%I::%s IS DISTINCT FROM c.%I::%2$s%4$s', p.shard_key, p.key_type, c.shard_key,
+                               CASE p.key_type WHEN 'text' THEN ' COLLATE "C"' END) END;
     FOR i IN 1 .. cardinality(f.conkey) LOOP
         SELECT attname INTO a FROM pg_attribute WHERE (attrelid, attnum) = (f.conrelid, f.conkey[i]);
         SELECT attname, attcollation INTO b FROM pg_attribute WHERE (attrelid, attnum) = (f.confrelid, f.confkey[i]);
@@ -85,23 +95,36 @@ DECLARE
                           THEN 'INVOKER'
                           ELSE 'DEFINER' END;
     v_hidden text := format('row_security_active(%s::oid)', f.child::oid);
+    v_is_way boolean := (SELECT conname FROM pg_constraint WHERE oid = synapse.followed_key(f.child)) = f.name IS TRUE;
     v_source text := format(
-        '#variable_conflict use_column /* %s %s %s */ DECLARE c ALIAS FOR new; BEGIN IF %s THEN IF %s THEN RAISE '
+        '#variable_conflict use_column /* %s %s %s */ DECLARE c ALIAS FOR new; BEGIN %s IF %s THEN IF %s THEN RAISE '
         'foreign_key_violation USING CONSTRAINT = %L, MESSAGE = %L, HINT = %L; END IF; END IF; RETURN NULL; END',
         f.forms, v_owner::oid, v_rights,
+        CASE WHEN v_is_way AND u.is_child
+             THEN format('PERFORM synapse.may_write(it) FROM (SELECT %s) AS s (it) WHERE it IS NOT NULL; RETURN NULL;',
+                         coalesce(synapse.spell_shard(f.child, 'c'), '0')) END,
         CASE WHEN u.is_child THEN format('num_nulls(%s) = 0 AND NOT EXISTS (SELECT FROM %s p WHERE %s AND NOT (%s))',
                                          f.columns, f.parent, f.p_of_c, f.differ)
              ELSE format('EXISTS (SELECT FROM %s p WHERE %s)', f.parent, f.p_is_old) END,
-        CASE WHEN NOT u.is_child THEN format('EXISTS (SELECT FROM %1$s p WHERE %2$s AND (%3$s AND p.%4$I <> old.%4$I '
-                                             'OR EXISTS (SELECT FROM %5$s c WHERE %6$s AND %7$s)))',
-                                             f.parent, f.p_is_old, v_hidden, f.parent_key, f.child, f.p_of_c, f.differ)
-             WHEN u.condeferrable THEN format('%s OR EXISTS (SELECT FROM %s c WHERE %s AND c.%4$I = new.%4$I)',
-                                              v_hidden, f.child, f.c_is_new, f.child_key)
+        CASE WHEN v_is_way AND NOT u.is_child
+             THEN format('EXISTS (SELECT FROM %s p WHERE %s AND (%s) IS DISTINCT FROM (%s) '
+                         'AND EXISTS (SELECT FROM %s c WHERE %s))', f.parent, f.p_is_old,
+                         coalesce(synapse.spell_shard(f.parent, 'p'), '0'),
+                         coalesce(synapse.spell_shard(f.parent, 'old'), '0'), f.child, f.p_of_c)
+             WHEN NOT u.is_child
+             THEN format('EXISTS (SELECT FROM %1$s p WHERE %2$s AND (%3$s AND p.%4$I IS DISTINCT FROM old.%4$I '
+                         'OR EXISTS (SELECT FROM %5$s c WHERE %6$s AND %7$s)))',
+                         f.parent, f.p_is_old, v_hidden, f.parent_key, f.child, f.p_of_c, f.differ)
+             WHEN u.condeferrable OR u.event = 'UPDATE'
+             THEN format('%s OR EXISTS (SELECT FROM %s c WHERE %s AND c.%4$I IS NOT DISTINCT FROM new.%4$I)',
+                         v_hidden, f.child, f.c_is_new, f.child_key)
              ELSE 'true' END,
         f.name,
         format('a row of %s refers to a row of %s that has another shard key%s', f.child, f.parent,
                CASE v_rights WHEN 'INVOKER' THEN ', or row security hides that it has not' END),
-        format('Foreign key %I needs %I equal to %I of the referenced row.', f.name, f.child_key, f.parent_key));
+        CASE WHEN f.forms ~ 'child' THEN format('Foreign key %I can only join rows of one tenant.', f.name)
+             ELSE format('Foreign key %I needs %I equal to %I of the referenced row.',
+                         f.name, f.child_key, f.parent_key) END);
 BEGIN
     IF v_source IS DISTINCT FROM (SELECT prosrc FROM pg_proc
                                    WHERE (proname, pronamespace) = (u.name, 'synapse'::regnamespace)) THEN
@@ -139,15 +162,23 @@ AS $$
     UNION ALL
     SELECT k.relation, k.relation,
            format('SELECT set_config(''synapse.ddl_mixed'', format(%L, %L, c.%I), true) FROM ONLY %s c '
-                  'WHERE get_bit(%L::bit(256), synapse.shard_of(c.%3$I::%6$s)) = 0 LIMIT 1',
+                  'WHERE get_bit(%L::bit(256), %s) = 0 LIMIT 1',
                   'a row of %s with the shard key %L belongs to another cell',
-                  k.relation, shard_key, k.relation, serves, key_type),
+                  k.relation, shard_key, k.relation, serves, shard),
            'Leave such rows out, and insert them through an endpoint afterwards.'
       FROM synapse.present_placement, synapse.all_kinds k
       JOIN synapse.kinds noted USING (relation)
       JOIN pg_attribute a ON (attrelid, attnum) = (k.relation, k.key)
-     WHERE NOT p_all AND bit_count(serves) < 256 AND relkind = 'r' AND key_type IS NOT NULL
-       AND (age(noted.xmin) BETWEEN -1000000 AND 0 OR age(a.xmin) BETWEEN -1000000 AND 0)
+     WHERE NOT p_all AND bit_count(serves) < 256 AND relkind = 'r' AND shard IS NOT NULL
+       AND (age(noted.xmin) BETWEEN -1000000 AND 0 OR age(a.xmin) BETWEEN -1000000 AND 0
+            OR k.follows AND (SELECT age(xmin) BETWEEN -1000000 AND 0 FROM pg_constraint
+                               WHERE oid = synapse.followed_key(k.relation)))
+    UNION ALL
+    SELECT relation, relation,
+           format('SELECT format(%L, %L, c.%I) FROM ONLY %s c WHERE (%s) IS NULL LIMIT 1',
+                  'a row of %s refers to %L, which does not exist', relation, shard_key, relation, parent_shard),
+           'Delete the row, or give it a parent.'
+      FROM synapse.all_kinds WHERE p_all AND relkind = 'r' AND parent_shard IS NOT NULL
     UNION ALL
     SELECT relation, relation,
            format('SELECT set_config(''synapse.ddl_mixed'', %L, true) FROM ONLY %s LIMIT 1',

@@ -2,6 +2,7 @@ GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions, synapse.p
 GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text),
     synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard, synapse.may_write_key(bigint),
     synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
+    synapse.forget_temporary,
     synapse.hold_readers, synapse.may_prepare, synapse.decide_unprepared, synapse.other_cells, synapse.begin_broadcast,
     synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
     synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table,
@@ -15,10 +16,16 @@ GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served,
     synapse.localtime, synapse.compared_text, synapse.mark_commits, synapse.has_commit_after, synapse.shows_new_commit,
     synapse.misses_commit, synapse.is_own_xid, synapse.spell_locks, synapse.take_locks, synapse.note_snapshot,
     synapse.noted_snapshot, synapse.check_snapshot, synapse.own_cell, synapse.lock_row, synapse.committing,
-    synapse.look TO PUBLIC;
+    synapse.look, synapse.is_free, synapse.stage_rows TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.sizes, synapse.own_size, synapse.reltuples, synapse.relpages, synapse.n_live_tup,
+    synapse.n_dead_tup, synapse.pg_relation_size, synapse.pg_table_size, synapse.pg_indexes_size,
+    synapse.pg_total_relation_size TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, synapse.before_draws,
     synapse.keeps_draw, synapse.draw_again, synapse.spell_default, synapse.next_values, synapse.next_identities,
     synapse.announce_setval, synapse.order_draws, synapse.retimed(timestamptz, integer),
     synapse.retimed(timestamp, integer), synapse.has_own_time, synapse.times_to_put TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.claim, synapse.take_claims, synapse.search_claims, synapse.await_all_parts,
     synapse.miss_rows, synapse.key_of_policies TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.shard_child, synapse.shard_of_orphans, synapse.miss_parent, synapse.require_use,
+    synapse.shard_without_parent, synapse.takes_row, synapse.take_sums, synapse.keep_writers_out,
+    synapse.has_departures, synapse.take_departures, synapse.arrive, synapse.has_rows_apart TO PUBLIC;

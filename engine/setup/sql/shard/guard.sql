@@ -8,21 +8,29 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RAISE feature_not_supported USING HINT = 'Delete the row, and insert it again.',
-        MESSAGE = (SELECT format('%s.%I is a shard key, and cannot be changed', root, shard_key)
+        MESSAGE = (SELECT format('%s.%I decides the shard, and cannot be changed in a partitioned table',
+                                 root, shard_key)
                      FROM synapse.all_kinds WHERE relation = tg_relid);
 END $$;
 
 -- An UPDATE that changes a row's partition fires no AFTER UPDATE.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
-    SELECT relation::oid, ('synapse_shard_' || e.name)::name AS name, e.moment,
-           pg_catalog.format(e.condition, shard_key, key_type) AS condition,
-           'refuse_new_key'::name AS function, form AS argument
+    SELECT relation::oid, e.name::name, e.moment,
+           pg_catalog.format(CASE WHEN follows THEN e.of_child ELSE e.condition END, shard_key, key_type) AS condition,
+           e.function::name, form AS argument
       FROM synapse.all_kinds, (VALUES
-           ('insert', 'AFTER INSERT', 'NOT synapse.may_write_key(new.%1$I::%2$s)'),
-           ('update', 'AFTER UPDATE', 'new.%1$I <> old.%1$I OR NOT synapse.may_write_key(old.%1$I::%2$s)'),
-           ('delete', 'AFTER DELETE', 'NOT synapse.may_write_key(old.%1$I::%2$s)'),
-           ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
-     WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
+           ('synapse_shard_insert', 'AFTER INSERT', 'NOT synapse.may_write_key(new.%1$I::%2$s)', NULL,
+            'refuse_new_key'),
+           ('!synapse_shard_update', 'AFTER UPDATE',
+            'NOT synapse.may_write_key(old.%1$I::%2$s) OR new.%1$I IS DISTINCT FROM old.%1$I',
+            'new.%1$I IS DISTINCT FROM old.%1$I', 'change_key'),
+           ('synapse_shard_delete', 'AFTER DELETE', 'NOT synapse.may_write_key(old.%1$I::%2$s)', NULL,
+            'refuse_new_key'),
+           ('synapse_shard_partition', 'BEFORE UPDATE', 'new.%1$I IS DISTINCT FROM old.%1$I',
+            'new.%1$I IS DISTINCT FROM old.%1$I', 'refuse_new_key'))
+               AS e (name, moment, condition, of_child, function)
+     WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'synapse_shard_partition')
+       AND (NOT follows OR e.of_child IS NOT NULL)
     UNION ALL
     SELECT relation, 'synapse_shard_tenant', 'AFTER INSERT OR UPDATE OR DELETE',
            pg_catalog.format('NOT synapse.may_write_key(%L::text)', tenant), 'refuse_new_key', pg_catalog.md5(tenant)
@@ -81,7 +89,23 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
     TABLE synapse.clock_triggers
     UNION ALL
     TABLE synapse.key_triggers
+    UNION ALL
+    TABLE synapse.child_triggers
 $view$); END $$;
+
+-- The functions that were written for a trigger go with it, and no dump has them.
+CREATE OR REPLACE FUNCTION synapse.tie_to_triggers() RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    INSERT INTO pg_depend
+    SELECT p.tableoid, p.oid, 0, g.tableoid, g.oid, 0, 'i'
+      FROM pg_trigger g, ltrim(tgname, '!') AS own, pg_proc p,
+           unnest(CASE own WHEN 'synapse_shard_update' THEN ARRAY['synapse_shard_runner_' || tgrelid]
+                           ELSE ARRAY[own, own || '_finder', own || '_shard'] END::name[]) AS it
+     WHERE tgname ~ '^!?synapse_shard_(key_|child_|update)' AND tgisinternal
+       AND (proname, pronamespace) = (it, 'synapse'::regnamespace)
+       AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'i') OFFSET 0)
+$$;
 
 -- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
 CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void
@@ -89,8 +113,10 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore
 SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
 AS $$
 DECLARE
-    -- No event names a partition that was detached.
+    -- No event names a partition that was detached, or the children of a table.
     v_roots oid[] := ARRAY(SELECT coalesce(pg_partition_root(it), it) FROM unnest(p_changed) AS it
+                           UNION
+                           SELECT relation FROM synapse.kinds WHERE follows
                            UNION
                            SELECT tgrelid FROM pg_trigger
                             WHERE tgname = 'synapse_shard_partition' AND pg_partition_root(tgrelid) IS NULL);
@@ -102,6 +128,7 @@ BEGIN
       WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
     PERFORM synapse.write_key(k) FROM synapse.checked_keys k
       WHERE relkind = 'r' AND (p_changed IS NULL OR root = ANY (v_roots));
+    PERFORM synapse.write_child(k) FROM synapse.all_kinds k WHERE guard IS NOT NULL;
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
                FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^[!~]?synapse_shard_' AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
@@ -117,6 +144,7 @@ BEGIN
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)',
                        t.name, t.moment, t.relation::regclass,
                        CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen', 'refuse_unchecked')
+                                 OR t.moment = 'BEFORE TRUNCATE'
                             THEN 'STATEMENT' ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger
@@ -128,7 +156,7 @@ BEGIN
          WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass)
            AND refobjsubid <> 0;
     END LOOP;
-    PERFORM synapse.tie_to_foreign_keys(), synapse.tie_to_keys();
+    PERFORM synapse.tie_to_foreign_keys(), synapse.write_runners(), synapse.tie_to_triggers();
 END $$;
 
 -- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's
@@ -188,6 +216,7 @@ CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    v_tables    oid[];
     -- The functions of keys.sql have the names of indexes, and of the functions in their expressions.
     v_is_of_key boolean := CASE WHEN tg_tag ~ '^(CREATE INDEX|ALTER (INDEX|FUNCTION)|COMMENT)' THEN EXISTS (
         SELECT FROM pg_event_trigger_ddl_commands() c, pg_index JOIN synapse.kinds ON relation = indrelid
@@ -217,9 +246,10 @@ BEGIN
     ELSIF tg_tag !~ 'INDEX' OR v_is_of_key THEN
         PERFORM synapse.refuse_during_move()
           WHERE synapse.ddl_way() <> 'replay' AND EXISTS (TABLE synapse.new_tenant_tables);
-        PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
-                    ARRAY(SELECT coalesce(indrelid, objid) FROM pg_event_trigger_ddl_commands()
-                            LEFT JOIN pg_index ON indexrelid = objid WHERE classid = 'pg_class'::regclass) END);
+        v_tables := ARRAY(SELECT coalesce(indrelid, objid) FROM pg_event_trigger_ddl_commands()
+                            LEFT JOIN pg_index ON indexrelid = objid WHERE classid = 'pg_class'::regclass);
+        PERFORM synapse.write_kinds('[]'), synapse.shard_referring_tables(v_tables), synapse.require_new_nodes(false),
+                synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN v_tables END);
         -- Endpoints route by the names of tables and columns.
         PERFORM synapse.at_commit('announce_code');
         -- Other tables may count now.

@@ -123,15 +123,13 @@ DECLARE
     v_new    text := (SELECT string_agg(format('new.%I', it), ', ') FROM unnest(k.columns) AS it);
     v_given  text := format('(SELECT n, %s FROM jsonb_array_elements($1) WITH ORDINALITY AS p (it, n)) AS v', s.parsed);
     v_finder text := format(
-        '#variable_conflict use_column BEGIN '
-        'IF CURRENT_USER OPERATOR(pg_catalog.<>) (SELECT pg_catalog.pg_get_userbyid(relowner) '
-        'FROM pg_catalog.pg_class c WHERE c.oid OPERATOR(pg_catalog.=) %1$s::pg_catalog.oid) THEN '
-        'RAISE insufficient_privilege; '
-        'ELSIF $1 IS NULL THEN RETURN QUERY SELECT 0::int8, 0, ARRAY[%3$s] '
+        '#variable_conflict use_column BEGIN %1$s '
+        'IF $1 IS NULL THEN RETURN QUERY SELECT 0::int8, 0, ARRAY[%3$s] '
         'FROM (SELECT %4$s FROM ONLY %2$s c WHERE %5$s) AS v WHERE %6$s; '
         'ELSE RETURN QUERY SELECT n, shard, NULL::text[] FROM %7$s, LATERAL (SELECT %8$s FROM ONLY %2$s c '
         'WHERE %9$s AND (%5$s) OFFSET 0) AS found (shard) WHERE get_bit($2, shard) = 1 LIMIT 1; END IF; END',
-        k.relation, k.relation::regclass, s.texts, s.computed, s.applies, s.counts, v_given, k.shard, s.same);
+        synapse.spell_owners_only(k.relation), k.relation::regclass, s.texts, s.computed, s.applies, s.counts, v_given,
+        k.shard, s.same);
     v_claim  text := format(
         '#variable_conflict use_column /* %s */ BEGIN IF tg_op = ''UPDATE'' AND record_image_eq(ROW(%s), ROW(%s)) THEN '
         'RETURN NULL; END IF; PERFORM synapse.claim(tg_relid, %L, %L, tg_op = ''INSERT'', %s, ARRAY[%s]) '
@@ -160,15 +158,3 @@ BEGIN
         PERFORM synapse.queue_claim(k.relation, k.index_name, false, NULL, NULL);
     END IF;
 END $$;
-
--- These functions go with their trigger, and no dump has them.
-CREATE OR REPLACE FUNCTION synapse.tie_to_keys() RETURNS void
-LANGUAGE sql SET search_path = pg_catalog, pg_temp
-AS $$
-    INSERT INTO pg_depend
-    SELECT p.tableoid, p.oid, 0, g.tableoid, g.oid, 0, 'i'
-      FROM pg_trigger g, unnest(ARRAY[tgname, (tgname || '_finder')::name]) AS it, pg_proc p
-     WHERE starts_with(tgname, 'synapse_shard_key_') AND tgisinternal
-       AND (proname, pronamespace) = (it, 'synapse'::regnamespace)
-       AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'i') OFFSET 0)
-$$;

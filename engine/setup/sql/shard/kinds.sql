@@ -10,6 +10,13 @@ CREATE TABLE IF NOT EXISTS synapse.kinds (
     tenant   name,
     CHECK (num_nonnulls(key, tenant) = (kind = 'sharded')::integer)
 );
+-- With `follows`, the key is a foreign key's column, and the table a child (children.sql).
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.kinds'::regclass AND attname = 'follows') THEN
+        ALTER TABLE synapse.kinds ADD follows boolean NOT NULL DEFAULT false;
+    END IF;
+END $$;
 
 -- The schemas whose tables are all sharded by the schema's name. Such a schema is a *tenant*.
 CREATE TABLE IF NOT EXISTS synapse.tenants (schema oid PRIMARY KEY, name name NOT NULL UNIQUE);
@@ -29,24 +36,94 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.new_tenant_tables', $view$
       FROM synapse.kinds JOIN pg_catalog.pg_class c ON c.oid = relation JOIN synapse.tenants ON schema = relnamespace
 $view$); END $$;
 
--- `key_type` is the type that the key is hashed as, or null if it cannot be. A domain has the output function of its
--- base type. `form` changes with what the guard's triggers were built for.
--- `shard` is an expression for the shard of the row `c`.
+-- The type that a column is hashed as, or null if it cannot be. A domain has the output function of its base type.
+CREATE OR REPLACE FUNCTION synapse.key_type_of(p_table oid, p_column smallint) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+SET enable_nestloop = on SET enable_seqscan = off
+AS $$ BEGIN RETURN (
+    SELECT CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::regproc[]) THEN 'bigint'
+                WHEN typoutput = 'uuid_out'::regproc THEN 'uuid'
+                WHEN typoutput = ANY ('{textout, varcharout}'::regproc[])
+                     AND (SELECT collisdeterministic FROM pg_collation WHERE oid = attcollation) THEN 'text' END
+      FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+     WHERE (attrelid, attnum) = (p_table, p_column) AND attgenerated = '');
+END $$;
+
+-- The foreign key that a child follows. Null if that has been dropped.
+CREATE OR REPLACE FUNCTION synapse.followed_key(p_table regclass) RETURNS oid
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+SET enable_nestloop = on SET enable_seqscan = off
+AS $$ BEGIN RETURN (
+    SELECT f.oid
+      FROM synapse.kinds c JOIN pg_constraint f ON conrelid = c.relation AND contype = 'f' AND conkey = ARRAY[c.key]
+      JOIN synapse.kinds p ON p.relation = confrelid AND p.key IS NOT NULL
+     WHERE c.relation = coalesce(pg_partition_root(p_table), p_table) AND c.follows AND conparentid = 0
+       AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false'
+     ORDER BY convalidated DESC, conname LIMIT 1);
+END $$;
+
+-- The shard of a child's row that has no parent: one of its cell, which no move can take. Null during a move.
+CREATE OR REPLACE FUNCTION synapse.shard_of_orphans() RETURNS integer
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (SELECT nullif(position(B'1' IN serves), 0) - 1 FROM synapse.present_placement WHERE stage IS NULL);
+END $$;
+
+-- An expression for the shard of the row p_row. It gives null for a child's row without a parent. There is none if
+-- children follow each other in a circle.
+CREATE OR REPLACE FUNCTION synapse.spell_shard(p_table regclass, p_row text) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+SET enable_nestloop = on SET enable_seqscan = off
+AS $$
+DECLARE
+    k record;
+    f record;
+BEGIN
+    SELECT follows, format('%s.%I', p_row, attname) AS value,
+           replace(synapse.key_type_of(attrelid, attnum), 'bigint', 'int8') AS type
+      INTO k FROM synapse.kinds JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE relation = p_table;
+    IF k.type IS NULL OR length(p_row) > 16 THEN
+        RETURN NULL;
+    ELSIF NOT k.follows THEN
+        RETURN format('coalesce(synapse.shard_of(%s::pg_catalog.%s), 0)', k.value, k.type);
+    END IF;
+    SELECT confrelid::regclass AS parent,
+           concat(synapse.spell_equal(conpfeqop[1], format('%s_.%I', p_row, attname), k.value),
+                  ' COLLATE ' || nullif(attcollation, 0)::regcollation) AS condition
+      INTO f FROM pg_constraint JOIN pg_attribute ON (attrelid, attnum) = (confrelid, confkey[1])
+     WHERE oid = synapse.followed_key(p_table);
+    RETURN CASE WHEN f.parent IS NULL THEN 'synapse.shard_of_orphans()'
+                ELSE format('CASE WHEN %s IS NULL THEN 0 ELSE (SELECT ', k.value)
+                     || synapse.spell_shard(f.parent, p_row || '_')
+                     || format(' FROM %s %s_ WHERE %s LIMIT 1) END', f.parent, p_row, f.condition) END;
+END $$;
+
+-- `key_type` is that of key_type_of(), without a call. `form` changes with what the guard's triggers were built for.
+-- `shard` is an expression for the shard of the row `c`. A child has that of spell_shard() too, and its guard's name.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
-    SELECT *,
+    SELECT relation, kind, key, per_cell, tenant, relkind, relispartition, root, shard_key, key_type, form,
            CASE WHEN tenant IS NOT NULL THEN synapse.shard_of(tenant::text)::text
+                WHEN follows THEN 'coalesce(' || synapse.spell_shard(relation, 'c') || ', synapse.shard_of_orphans())'
                 WHEN key_type IS NOT NULL
-                THEN pg_catalog.format('synapse.shard_of(c.%I::%s)', shard_key, key_type) END AS shard
+                THEN pg_catalog.format('coalesce(synapse.shard_of(c.%I::%s), 0)', shard_key, key_type) END AS shard,
+           follows, is_nullable, CASE WHEN follows THEN synapse.spell_shard(relation, 'c') END AS parent_shard,
+           CASE WHEN follows
+                THEN 'synapse_shard_child_' || pg_catalog.left(pg_catalog.md5(name || key_type), 16) END::name AS guard
       FROM (SELECT k.*, c.relkind, c.relispartition,
                    coalesce(pg_catalog.pg_partition_root(relation), relation) AS root, a.attname AS shard_key,
-                   CASE WHEN a.attnotnull AND a.attgenerated = ''
+                   CASE WHEN a.attgenerated = ''
                         THEN CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::pg_catalog.regproc[])
                                   THEN 'bigint'
                                   WHEN typoutput = 'uuid_out'::pg_catalog.regproc THEN 'uuid'
                                   WHEN typoutput = ANY ('{textout, varcharout}'::pg_catalog.regproc[])
                                        AND collisdeterministic
                                   THEN 'text' END END AS key_type,
-                   pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation) AS form
+                   pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation,
+                                        CASE WHEN NOT a.attnotnull THEN 'null' END,
+                                        CASE WHEN follows THEN 'child' END) AS form,
+                   NOT a.attnotnull AS is_nullable,
+                   (SELECT nspname FROM pg_catalog.pg_namespace WHERE oid = relnamespace) || '.' || relname AS name
               FROM synapse.kinds k
               JOIN pg_catalog.pg_class c ON c.oid = relation
               LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (relation, key) AND NOT a.attisdropped
@@ -55,7 +132,9 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
 $view$); END $$;
 
 DO $$ BEGIN PERFORM synapse.define_view('synapse.table_kinds', $view$
-    SELECT relation AS "table", kind, shard_key, per_cell, tenant FROM synapse.all_kinds WHERE NOT relispartition
+    SELECT relation AS "table", kind, CASE WHEN NOT follows THEN shard_key END AS shard_key, per_cell, tenant,
+           CASE WHEN follows THEN shard_key END AS follows
+      FROM synapse.all_kinds WHERE NOT relispartition
 $view$); END $$;
 
 -- All that was declared. Each element has a `kind`, and either a `schema`, or a `table` with the other columns
@@ -92,9 +171,12 @@ BEGIN
     PERFORM synapse.write_tenant(schema, kind)
        FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text)
       WHERE schema IS NOT NULL;
-    FOR t IN SELECT n.*, relkind, relnamespace, relispartition,
+    FOR t IN SELECT "table", kind, coalesce(shard_key, follows) AS shard_key, per_cell, follows IS NOT NULL AS follows,
+                    keys_per_cell, relkind, relnamespace, relispartition,
                     relpersistence = 't' OR synapse.is_local_schema(relnamespace::regnamespace::name) AS is_local
-               FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name, per_cell boolean)
+               FROM jsonb_to_recordset(p_tables)
+                        AS n ("table" regclass, kind text, shard_key name, per_cell boolean, follows name,
+                              keys_per_cell name[])
                JOIN pg_class ON oid = n."table"
     LOOP
         IF t.relkind NOT IN ('r', 'p') OR t.is_local THEN
@@ -117,15 +199,17 @@ BEGIN
         INSERT INTO synapse.kinds
         SELECT t."table", t.kind,
                (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (t."table", t.shard_key)),
-               t.per_cell IS TRUE
+               t.per_cell IS TRUE, NULL, t.follows
          WHERE t.kind <> 'unsharded';
+        PERFORM synapse.leave_to_each_cell(t."table", key) FROM unnest(t.keys_per_cell) AS key;
+        PERFORM synapse.note('chosen', array_remove(synapse.noted('chosen', '{}')::oid[], t."table")::text);
     END LOOP;
     DELETE FROM synapse.kinds WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = relation);
     DELETE FROM synapse.tenants WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE oid = schema);
     INSERT INTO synapse.kinds SELECT relation, 'sharded', NULL, false, schema FROM synapse.new_tenant_tables;
     INSERT INTO synapse.kinds
     SELECT relid, kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (relid, shard_key)),
-           per_cell, tenant
+           per_cell, tenant, follows
       FROM synapse.all_kinds, pg_partition_tree(relation)
      WHERE relkind = 'p' AND NOT relispartition AND (shard_key IS NOT NULL OR key IS NULL)
        AND NOT EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = relid);
@@ -179,7 +263,8 @@ BEGIN
     END IF;
     PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
     PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'),
-            synapse.note('meanings', synapse.noted('meanings', 'names'));
+            synapse.note('meanings', synapse.noted('meanings', 'names')),
+            synapse.require_new_nodes(p_tables @? '$[*].keys_per_cell');
     IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN
         PERFORM synapse.refuse_ddl(format('%s is too large to be sent to the other cells', "table"),
                                    'Create the reference table empty, and copy the rows in portions. '
@@ -191,7 +276,7 @@ BEGIN
     END IF;
 END $$;
 
--- The change concerns a table, or else a schema.
+-- The change concerns a table, or else a schema. p_kind can also be `child`.
 CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_schema regnamespace,
                                                    p_kind text, p_key name, p_per_cell boolean)
 RETURNS void
@@ -220,7 +305,9 @@ BEGIN
           WHERE synapse.ddl_way() = 'replicate';
     END LOOP;
     PERFORM synapse.change_kinds(jsonb_build_array(
-                jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell,
+                jsonb_build_object('table', p_table, 'kind', replace(p_kind, 'child', 'sharded'),
+                                   'per_cell', p_per_cell,
+                                   CASE p_kind WHEN 'child' THEN 'follows' ELSE 'shard_key' END, p_key,
                                    'schema', (SELECT nspname FROM pg_namespace WHERE oid = p_schema))));
 EXCEPTION WHEN OTHERS THEN
     IF SQLERRM NOT LIKE 'schema change refused: %' THEN
@@ -232,6 +319,9 @@ END $$;
 
 CREATE OR REPLACE FUNCTION synapse.shard_table("table" regclass, key name, per_cell boolean DEFAULT false) RETURNS void
 LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'sharded', key, per_cell);
+CREATE OR REPLACE FUNCTION synapse.shard_child("table" regclass, follows name, per_cell boolean DEFAULT false)
+RETURNS void
+LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'child', follows, per_cell);
 CREATE OR REPLACE FUNCTION synapse.reference_table("table" regclass) RETURNS void
 LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'reference', NULL, false);
 CREATE OR REPLACE FUNCTION synapse.unshard_table("table" regclass) RETURNS void

@@ -54,6 +54,14 @@ BEGIN
     END IF;
 END $$;
 
+-- Whether this transaction has sharded a table only because of its foreign key. Anybody can forge the note.
+CREATE OR REPLACE FUNCTION synapse.is_chosen(p_table regclass) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT p_table = ANY (synapse.noted('chosen', '{}')::oid[]) AND age(xmin) BETWEEN -1000000 AND 0
+      FROM synapse.kinds WHERE relation = p_table
+$$;
+
 -- No change of a distribution moves a row.
 -- So where other cells serve shards, only an empty table can be sharded, and none can cease to be.
 CREATE OR REPLACE FUNCTION synapse.refuse_misplaced(p_tables jsonb) RETURNS void
@@ -68,12 +76,12 @@ BEGIN
        JOIN synapse.tenants ON name = n.schema, synapse.present_placement
       WHERE kind = 'unsharded' AND get_bit(serves, synapse.shard_of(name::text)) = 0;
     FOR t IN SELECT n."table", n.kind, k.kind AS was
-               FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name)
-               LEFT JOIN synapse.all_kinds k ON relation = n."table"
-              WHERE n.shard_key IS DISTINCT FROM k.shard_key
+               FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name, follows name)
+               LEFT JOIN synapse.table_kinds k USING ("table")
+              WHERE (n.shard_key, n.follows) IS DISTINCT FROM (k.shard_key, k.follows)
                 AND (SELECT bit_count(serves) < 256 FROM synapse.present_placement)
     LOOP
-        IF t.was = 'sharded' AND EXISTS (SELECT FROM synapse.placement) THEN
+        IF t.was = 'sharded' AND EXISTS (SELECT FROM synapse.placement) AND NOT synapse.is_chosen(t."table") THEN
             PERFORM synapse.refuse_ddl(format('other cells may have rows of %s', t."table"),
                                        'Move all shards into this cell first.', '55000');
         ELSIF t.kind = 'sharded'

@@ -51,6 +51,23 @@ BEGIN
                                                     AND refclassid = 'pg_constraint'::regclass));
 END $$;
 
+-- Adds that comment, as a part of a table's distribution.
+CREATE OR REPLACE FUNCTION synapse.leave_to_each_cell(p_table regclass, p_index name) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_index oid := synapse.index_named(p_table, p_index);
+BEGIN
+    IF v_index IS NULL THEN
+        PERFORM synapse.refuse_ddl(format('%s has no key "%s"', p_table, p_index),
+                                   'Name its index or constraint as it is stored, without quotes.', '42704');
+    ELSIF NOT synapse.is_per_cell(v_index) THEN
+        UPDATE pg_description SET description = description || ' synapse: per cell'
+         WHERE (objoid, classoid) = (v_index, 'pg_class'::regclass);
+        INSERT INTO pg_description SELECT v_index, 'pg_class'::regclass, 0, 'synapse: per cell' WHERE NOT FOUND;
+    END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.has_key(p_table oid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_nestloop = on SET enable_seqscan = off
@@ -64,6 +81,50 @@ BEGIN
            OR synapse.unique_key(p_table) IS NOT NULL;
 END $$;
 
+-- A child may lose its foreign key for a while, as in a migration. It takes no new row then, and no shard moves.
+CREATE OR REPLACE FUNCTION synapse.obstacles_of_child(p_table regclass) RETURNS TABLE (why text, hint text)
+LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp SET enable_nestloop = on
+AS $$
+DECLARE
+    k       synapse.all_kinds := (SELECT it FROM synapse.all_kinds it WHERE relation = p_table);
+    v_owner oid := (SELECT relowner FROM pg_class WHERE oid = p_table);
+    v_child regclass := p_table;
+    p       record;
+BEGIN
+    IF k.key_type IS NULL THEN
+        RETURN;
+    ELSIF k.parent_shard IS NULL THEN
+        RETURN QUERY SELECT format('no foreign key leads from %s to a shard key', p_table),
+                            'Let it follow another one, or shard one of these tables by a column.';
+        RETURN;
+    ELSIF synapse.followed_key(p_table) IS NULL THEN
+        RETURN QUERY SELECT format('%s.%I is no foreign key to a sharded table', p_table, k.shard_key),
+                            'Name the only column of such a key, or unshard the table.'
+                       FROM synapse.kinds n
+                      WHERE relation = p_table
+                        AND (age(n.xmin) BETWEEN -1000000 AND 0
+                             OR EXISTS (SELECT FROM pg_constraint
+                                         WHERE (conrelid, contype, conkey) = (p_table, 'f', ARRAY[k.key])));
+    END IF;
+    LOOP
+        SELECT c.*, conindid, n.key, n.per_cell INTO p
+          FROM pg_constraint f JOIN pg_class c ON c.oid = confrelid JOIN synapse.kinds n ON relation = confrelid
+         WHERE f.oid = synapse.followed_key(v_child);
+        EXIT WHEN NOT FOUND;
+        IF NOT has_table_privilege(v_owner, p.oid, 'SELECT')
+           OR NOT has_schema_privilege(v_owner, p.relnamespace, 'USAGE')
+           OR p.relrowsecurity AND (p.relforcerowsecurity OR NOT pg_has_role(v_owner, p.relowner, 'USAGE')) THEN
+            RETURN QUERY SELECT format('%s follows %s, whose rows its owner cannot all read', p_table, p.oid::regclass),
+                                'Give both one owner, and do not FORCE row security. Or add the shard key.';
+        ELSIF (p.per_cell OR synapse.is_per_cell(p.conindid))
+              AND NOT synapse.holds_in_all_cells(p.conindid, p.key, false) THEN
+            RETURN QUERY SELECT format('%s follows %s, which holds in each cell only', p_table, p.conindid::regclass),
+                                'Let that key hold in all cells, or add the shard key.';
+        END IF;
+        v_child := p.oid;
+    END LOOP;
+END $$;
+
 -- The catalogue often has no statistics after a migration, and a nested loop over it takes quadratic time.
 CREATE OR REPLACE FUNCTION synapse.obstacles() RETURNS TABLE (relation regclass, why text, hint text)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_nestloop = off
@@ -75,10 +136,9 @@ AS $$
                     ELSE format('%s.%I (%s) cannot be a shard key', root, shard_key,
                                 concat_ws(' ', format_type(atttypid, atttypmod),
                                           'COLLATE ' || nullif(nullif(attcollation, 0), 100)::regcollation,
-                                          CASE WHEN attgenerated <> '' THEN 'GENERATED'
-                                               WHEN NOT attnotnull THEN 'NULL' END)) END,
+                                          CASE WHEN attgenerated <> '' THEN 'GENERATED' END)) END,
                CASE WHEN shard_key IS NULL THEN 'Shard the table by another column first, or unshard it.'
-                    ELSE 'A shard key is a NOT NULL column of an integer type, text, varchar or uuid. '
+                    ELSE 'A shard key is a column of an integer type, text, varchar or uuid. '
                          'It is not generated, and its collation is deterministic.' END
           FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key)
          WHERE key_type IS NULL
@@ -126,8 +186,10 @@ AS $$
                format('End that session, or drop %s.', other.oid::regclass)
           FROM k JOIN pg_class c ON c.oid = relation JOIN pg_class other USING (relname)
          WHERE other.relpersistence = 't' AND other.relkind IN ('r', 'p', 'v', 'S')
-        UNION SELECT root, format('%s has no key, so its rows cannot move', root), 'Add a primary key.' FROM k
-               WHERE CASE WHEN relkind = 'r' THEN NOT synapse.has_key(relation) END
+        UNION
+        SELECT k.root, why, hint
+          FROM k, synapse.obstacles_of_child(CASE WHEN follows THEN relation END)
+         WHERE NOT k.relispartition
         UNION
         SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.'
           FROM k
@@ -146,7 +208,7 @@ AS $$
         SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root),
                'Give both the same kind and key before you attach it.'
           FROM k LEFT JOIN k r ON r.relation = k.root
-         WHERE (k.kind, k.shard_key, k.tenant) IS DISTINCT FROM (r.kind, r.shard_key, r.tenant)
+         WHERE (k.kind, k.shard_key, k.tenant, k.follows) IS DISTINCT FROM (r.kind, r.shard_key, r.tenant, r.follows)
         UNION
         SELECT root,
                format('%s (%s) would hold in each cell only', indexrelid::regclass,
@@ -171,8 +233,8 @@ AS $$
           LEFT JOIN k p ON p.relation = confrelid,
                LATERAL (
                    SELECT format('%s refers to %s and is not sharded', conrelid::regclass, p.relation),
-                          format('Shard both tables by the same key or neither, '
-                                 'with synapse.shard_table() in this transaction, or drop the constraint %I.',
+                          format('Shard both tables or neither, with synapse.shard_table() or synapse.shard_child() '
+                                 'in this transaction, or drop the constraint %I.',
                                  conname)
                     WHERE p.kind = 'sharded' AND c.kind IS DISTINCT FROM 'sharded'
                    UNION ALL
@@ -184,7 +246,7 @@ AS $$
                    UNION ALL
                    SELECT format('%s refers to %s, and their shard keys have different types', c.relation, p.relation),
                           format('Shard both by the same key, or drop the constraint %I.', conname)
-                    WHERE c.key_type <> p.key_type
+                    WHERE c.key_type <> p.key_type AND NOT (c.follows OR p.follows)
                    UNION ALL
                    SELECT format('%s refers to %s, which is not sharded with the same schema', c.relation, p.relation),
                           format('Keep both in one schema, make %s a reference table, or drop the constraint %I.',

@@ -160,6 +160,9 @@ BEGIN
         PERFORM set_config('synchronous_commit', 'remote_write', true);
     END IF;
     PERFORM pg_advisory_xact_lock(p_id), synapse.hold_readers(p_id);
+    IF current_setting('synapse.ddl_temporary', true) = 'true' THEN
+        p_look := NOT synapse.forget_temporary();
+    END IF;
     RETURN synapse.provisional(p_look);
 END $$;
 

@@ -82,7 +82,7 @@ CREATE OR REPLACE FUNCTION synapse.may_write(shard integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN RETURN synapse.keeps_shard(shard); END';
 
 -- What the guard calls. A statement would spend more on inlining than a hundred rows spend on these calls. They set no
--- search path, because that costs as much again.
+-- search path, because that costs as much again. A NULL has shard 0.
 DO $$
 DECLARE
     v_type text;
@@ -90,7 +90,8 @@ BEGIN
     FOREACH v_type IN ARRAY '{bigint, text, uuid}'::text[] LOOP
         EXECUTE pg_catalog.format(
             'CREATE OR REPLACE FUNCTION synapse.may_write_key(key %s) RETURNS boolean '
-            'LANGUAGE plpgsql SECURITY DEFINER AS ''BEGIN RETURN synapse.keeps_shard(synapse.shard_of(key)); END''',
+            'LANGUAGE plpgsql SECURITY DEFINER '
+            'AS ''BEGIN RETURN synapse.keeps_shard(coalesce(synapse.shard_of(key), 0)); END''',
             v_type);
     END LOOP;
 END $$;

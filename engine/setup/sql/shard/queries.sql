@@ -7,7 +7,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF current_setting('synapse.ddl_meanings', true) <> '' THEN
-        PERFORM synapse.enter('{}');
+        PERFORM synapse.enter('{}') WHERE synapse.noted('plans_anew', NULL) IS NULL;
     END IF;
     RETURN (SELECT concat_ws('|', version, serves,
                              CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END, serves | moving,
@@ -26,6 +26,7 @@ DECLARE
     v_locked bit(256) := coalesce(nullif(current_setting(synapse.writable_setting(), true), ''), '0')::bit(256);
     v_seen   text[];
 BEGIN
+    PERFORM pg_advisory_xact_lock_shared({lock any_departure});
     PERFORM pg_advisory_xact_lock_shared({lock all_shards}) WHERE v_locks;
     v_seen := string_to_array(synapse.snapshot(), '|');
     IF v_seen[1]::bigint < pg_sequence_last_value('synapse.drained') THEN
@@ -250,6 +251,7 @@ SET jit = off SET extra_float_digits = 3 SET datestyle = ISO SET intervalstyle =
 AS $$
 DECLARE
     v_all  jsonb := '[]';
+    v_anew boolean := current_setting('synapse.ddl_meanings', true) <> '' IS TRUE;
     v_kind jsonb;
     v_oid  oid;
     v_key  smallint[];
@@ -259,7 +261,10 @@ BEGIN
         SELECT * INTO c FROM pg_class WHERE oid = v_oid;
         SELECT CASE WHEN tenant IS NOT NULL
                     THEN jsonb_build_object('kind', 'tenant', 'shard', synapse.shard_of(tenant::text))
-                    ELSE jsonb_build_object('kind', kind, 'key', shard_key,
+                    -- An endpoint of version 0.2.0 must not take such a table for one that it knows.
+                    ELSE jsonb_build_object('kind',
+                                            CASE WHEN follows OR is_nullable THEN 'loosely_sharded' ELSE kind END,
+                                            'key', shard_key, 'is_nullable', is_nullable IS TRUE, 'guard', guard,
                                             'key_type', replace(initcap(key_type), 'Bigint', 'Integer')) END
           INTO v_kind
           FROM synapse.all_kinds WHERE relation = v_oid;
@@ -268,6 +273,12 @@ BEGIN
         ELSIF c.relkind = 'v' THEN
             v_kind := jsonb_build_object('kind', 'view', 'text', pg_get_viewdef(v_oid),
                                          'is_transparent', synapse.is_transparent(c, p_role));
+        ELSIF c.relkind = 'm' AND 'stage_rows' = ANY (p_functions) THEN
+            v_kind := jsonb_build_object('kind', 'main', 'query', pg_get_viewdef(v_oid),
+                                         'is_own', pg_get_userbyid(c.relowner) = p_role);
+        END IF;
+        IF v_anew AND c.oid >= 16384 THEN
+            v_kind := coalesce(v_kind, '{"kind": "main"}') || synapse.code_of(v_oid, p_role);
         END IF;
         v_key := NULL;
         IF c.relhasindex AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = v_oid AND indisprimary) THEN
@@ -294,6 +305,11 @@ BEGIN
     END LOOP;
     RETURN json_build_object(
         'relations', v_all, 'array_nulls', current_setting('array_nulls')::boolean,
+        'functions_in_doubt',
+        CASE WHEN v_anew
+             THEN ARRAY(SELECT DISTINCT proname FROM pg_proc
+                         WHERE proname = ANY (p_functions) AND oid >= 16384
+                           AND synapse.may_query(ARRAY[oid]) IS NOT NULL) END,
         'prepared',
         CASE WHEN p_prepared IS NOT NULL
              THEN (SELECT json_build_array(statement,
@@ -320,8 +336,7 @@ BEGIN
                    FROM pg_proc p
                   WHERE proname = ANY (p_functions)
                     AND (pronamespace <> 'synapse'::regnamespace
-                         OR proname NOT IN ('now', 'transaction_timestamp', 'any_value', 'first_value',
-                                            'nextval', 'setval'))
+                         OR proname !~ '^(now|transaction_timestamp|(any|first)_value|(next|set)val|pg_.*_size)$')
                   GROUP BY proname) AS named (proname, it)));
 END $$;
 
@@ -330,7 +345,8 @@ DO $$
 DECLARE
     v_name text;
 BEGIN
-    FOREACH v_name IN ARRAY '{snapshot, served, meanings, enter, enter_tenants, shard_of_path}'::text[] LOOP
+    FOREACH v_name IN ARRAY '{snapshot, served, meanings, enter, enter_tenants, shard_of_path,
+                              shard_of_orphans}'::text[] LOOP
         CONTINUE WHEN pg_catalog.current_setting('restrict_nonsystem_relation_kind', true) IS NULL;
         EXECUTE pg_catalog.format('ALTER FUNCTION synapse.%I SET restrict_nonsystem_relation_kind = ''foreign-table''',
                                   v_name);
@@ -375,4 +391,22 @@ BEGIN
         END IF;
     END LOOP;
     RETURN v_place;
+END $$;
+
+-- Whether SKIP LOCKED would take this row of p_table now. It keeps no lock, and has the caller's rights. p_strength
+-- counts the modes of a row lock from the weakest.
+CREATE OR REPLACE FUNCTION synapse.is_free(p_table regclass, p_holder bigint, p_row tid, p_strength integer)
+RETURNS boolean
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_found boolean;
+BEGIN
+    EXECUTE pg_catalog.format('SELECT true FROM %s WHERE tableoid OPERATOR(pg_catalog.=) $1 '
+                              'AND ctid OPERATOR(pg_catalog.=) $2 FOR %s SKIP LOCKED',
+                              p_table, (ARRAY['KEY SHARE', 'SHARE', 'NO KEY UPDATE', 'UPDATE'])[p_strength])
+       INTO v_found USING p_holder::pg_catalog.oid, p_row;
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' THEN
+    RETURN v_found IS TRUE;
 END $$;

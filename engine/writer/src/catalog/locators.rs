@@ -9,7 +9,7 @@ use crate::error::Error;
 /// A lookup runs as the client. So it reads only what any role may read that can run the statement, and no policy hides its row.
 const LOCATORS: &str = "
     WITH sharded AS (
-        SELECT c.oid, relname, nspname, relowner, relacl, relrowsecurity, shard_key, key_type
+        SELECT c.oid, relname, nspname, relowner, relacl, relrowsecurity, shard_key, key_type, is_nullable, guard
           FROM synapse.all_kinds JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
          WHERE shard_key IS NOT NULL AND key_type IS NOT NULL AND (c.relkind = 'p' OR NOT relhassubclass)),
     columns AS (
@@ -22,7 +22,11 @@ const LOCATORS: &str = "
          WHERE NOT relrowsecurity AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.oid AND attacl IS NOT NULL)),
     own AS (
         SELECT DISTINCT c.oid, relname, nspname, relowner, relacl::text, attnum, attname, of_type,
-               format('SELECT synapse.shard_of(%I::%s) FROM %I.%I WHERE %I', shard_key, key_type, nspname, relname, attname) AS query
+               format(CASE WHEN guard IS NOT NULL THEN 'SELECT synapse_shard FROM %3$I.%4$I, synapse.%6$s_shard(%1$I::%2$s, true) '
+                                                       'AS synapse_shard WHERE synapse_shard IS NOT NULL AND %5$I'
+                           WHEN is_nullable THEN 'SELECT coalesce(synapse.shard_of(%I::%s), 0) FROM %I.%I WHERE %I'
+                           ELSE 'SELECT synapse.shard_of(%I::%s) FROM %I.%I WHERE %I' END,
+                      shard_key, key_type, nspname, relname, attname, guard) AS query
           FROM synapse.checked_keys k JOIN pg_index ON indexrelid = k.index JOIN columns c ON (c.oid, attnum) = (indrelid, indkey[0])
          WHERE indnkeyatts = 1 AND indpred IS NULL AND indisvalid AND indclass[0] < 16384 AND indcollation[0] = attcollation
            AND of_type IS NOT NULL)
@@ -39,7 +43,7 @@ const LOCATORS: &str = "
            format('SELECT synapse.shard_of((%1$s)::%2$s) WHERE pg_catalog.row_security_active(%3$L::pg_catalog.regclass) '
                   'AND synapse.key_of_policies(%3$L, %4$L) OPERATOR(pg_catalog.=) %1$L',
                   value, key_type, format('%I.%I', nspname, relname), shard_key), false, false
-      FROM sharded, synapse.key_of_policies(oid, shard_key) AS value WHERE relrowsecurity AND value IS NOT NULL
+      FROM sharded, synapse.key_of_policies(oid, shard_key) AS value WHERE relrowsecurity AND value IS NOT NULL AND guard IS NULL
     ORDER BY 1, 2, 6, 7, 3";
 
 /// A table's own keys come before its foreign keys.

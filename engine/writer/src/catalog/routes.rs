@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Sources, Use};
 use synapse_shard_sql::{
-    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, KeyType, Loans, Numbered, Relation, Sharded, Tables,
-    UniqueKey,
+    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, KeyType, Loans, LooseKey, Numbered, Relation, Sharded,
+    Tables, UniqueKey,
 };
 use tokio_postgres::{Client, Row};
 
@@ -29,7 +29,7 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
 
 const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
         (SELECT count(*) FROM pg_attribute WHERE attrelid = relation AND attnum BETWEEN 1 AND key - 1 AND NOT attisdropped), \
-        kind = 'reference' IS TRUE, tenant IS NOT NULL \
+        kind = 'reference' IS TRUE, tenant IS NOT NULL, is_nullable IS TRUE, 'synapse.' || guard || '_shard' \
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN synapse.all_kinds ON relation = c.oid \
     WHERE c.oid >= 16384 AND c.relkind NOT IN ('i', 'I', 't', 'c') AND nspname !~ '^pg_|^synapse$'";
 const FOREIGN_KEYS: &str = "SELECT conrelid, nspname::text, relname::text, array_agg(own.attname::text), array_agg(its.attname::text) \
@@ -64,9 +64,9 @@ const TIMED: &str = r"
              WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relhasrules
              GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed) AND bool_and(attacl::text !~ '=[^/]*a' IS NOT FALSE)) AS timed
       JOIN pg_namespace n ON n.oid = relnamespace AND nspname <> 'synapse' GROUP BY 1, 3, 4";
-/// A trigger in PL/pgSQL is believed if its source gives none of the key's columns a value.
+/// The key of one partition counts for the tables above it. A trigger in PL/pgSQL is believed if its source gives none of the key's columns a value.
 const CHECKED_KEYS: &str = r"
-    SELECT relname::text, columns::text[], a.attname::text,
+    SELECT DISTINCT relname::text, columns::text[], a.attname::text,
            (SELECT count(*) FROM pg_attribute b WHERE attrelid = root AND b.attnum BETWEEN 1 AND drawn - 1 AND NOT attisdropped),
            EXISTS (SELECT FROM pg_attribute WHERE attrelid = relation AND attname = ANY (columns) AND attgenerated <> '')
            OR EXISTS (SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_language l ON l.oid = prolang
@@ -76,7 +76,8 @@ const CHECKED_KEYS: &str = r"
                               OR prosrc ~* '\minto\s+(strict\s+)?new\M|\mnew\s*:?=|\mreturn\s+(?!(new|old|null)\s*;)\S'
                               OR EXISTS (SELECT FROM regexp_matches(prosrc, '(?:;|\mbegin|\mthen|\melse|\mloop|\n)\s*new\W{1,3}(\w+)\W?\s*:?=', 'gi') m
                                           WHERE lower(m[1]) IN (SELECT lower(it) FROM unnest(columns) AS it))))
-      FROM synapse.checked_keys JOIN pg_class c ON c.oid = relation LEFT JOIN pg_attribute a ON (attrelid, attnum) = (root, drawn)";
+      FROM synapse.checked_keys LEFT JOIN pg_attribute a ON (attrelid, attnum) = (root, drawn)
+      JOIN pg_class c ON c.oid = ANY (relation || ARRAY(SELECT pg_partition_ancestors(relation)::oid))";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
     WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";
@@ -95,6 +96,8 @@ const FUNCTIONS: &str = r"
                AND EXISTS (SELECT FROM pg_proc o WHERE o.proname = p.proname AND NOT pg_is_other_temp_schema(o.pronamespace))))
     SELECT proname::text, bool_or(takes_row) IS TRUE, bool_and(is_declared) AND count(DISTINCT concat(argument, place, key_type)) = 1,
            min(argument), min(place), min(key_type) FROM own GROUP BY 1";
+const HAS_CASCADING_KEYS: &str = "SELECT EXISTS (SELECT FROM synapse.kinds JOIN pg_constraint ON conrelid = relation \
+    WHERE contype = 'f' AND confdeltype IN ('n', 'd') AND key = ANY (conkey))";
 const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg_type l ON l.oid = oprleft JOIN pg_type r ON r.oid = oprright \
     WHERE o.oid >= 16384 AND oprname = '=' AND NOT pg_is_other_temp_schema(oprnamespace) AND l.typcategory = r.typcategory \
       AND ARRAY[l.typoutput, r.typoutput] <@ '{int2out, int4out, int8out, textout, varcharout, uuid_out}'::regproc[] \
@@ -104,6 +107,7 @@ const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg
 pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) -> Result<Tables, Error> {
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
+    tables.has_cascading_keys = session.query_one(HAS_CASCADING_KEYS, &[]).await?.try_get(0)?;
     tables.loans = loans(session).await?;
     tables.checked_keys = Some(checked_keys(session).await?);
     tables.locators = locators::read(session).await?;
@@ -263,7 +267,7 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
         let distribution = match (row.try_get(3)?, row.try_get(4)?, key_type(row.try_get(5)?)) {
             (true, ..) => Distribution::View,
             (false, Some(key), Some(key_type)) => Distribution::Sharded(Sharded {
-                key,
+                key: note_loose_key(&mut tables, &row, key)?,
                 key_type,
                 position: usize::try_from(row.try_get::<_, i64>(6)?).unwrap_or_default(),
                 foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
@@ -281,6 +285,29 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
             .push(Relation { schema, distribution });
     }
     Ok(tables)
+}
+
+/// Returns [`Sharded::key`].
+fn note_loose_key(tables: &mut Tables, row: &Row, column: String) -> Result<String, Error> {
+    let (is_nullable, parent_shard): (bool, Option<String>) = (row.try_get(9)?, row.try_get(10)?);
+    let key = if parent_shard.is_some() {
+        String::new()
+    } else {
+        column.clone()
+    };
+    if is_nullable || parent_shard.is_some() {
+        let loose = LooseKey {
+            column,
+            is_nullable,
+            parent_shard,
+        };
+        tables
+            .loose_keys
+            .entry(row.try_get(1)?)
+            .or_default()
+            .push((row.try_get(2)?, loose));
+    }
+    Ok(key)
 }
 
 pub(super) fn key_type(name: Option<&str>) -> Option<KeyType> {

@@ -12,6 +12,7 @@ use crate::commits::{Branches, member};
 use crate::error::Error;
 use crate::node::Node;
 use crate::placement;
+use crate::tables::changes::Place;
 use crate::tables::decoder::Decoder;
 use crate::tables::{Tables, rows};
 
@@ -158,7 +159,12 @@ impl Redo<'_> {
         if self.decoder.changes.has_others {
             return Err(Error::ForeignRows);
         }
-        let Some((changes, tables)) = self.decoder.changes.take().zip(self.tables.as_ref()) else {
+        let Some((changes, tables)) = self
+            .decoder
+            .changes
+            .take(Place::BetweenTransactions)
+            .zip(self.tables.as_ref())
+        else {
             return Ok(());
         };
         let paused = if self.can_pause {

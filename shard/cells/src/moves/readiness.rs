@@ -29,6 +29,8 @@ const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles
              WHERE tgenabled IN ('A', 'R') AND tgtype & 28 <> 0 AND pronamespace <> 'synapse'::regnamespace \
             UNION ALL SELECT 'rule', rulename, ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R')) AS fired (what, name, of) \
       JOIN synapse.kinds ON relation = of WHERE kind = 'sharded' \
+    UNION SELECT format('%s has no valid foreign key from %I to a sharded table, so its rows have no shard; hint: add or validate it', root, shard_key) \
+      FROM synapse.all_kinds WHERE follows AND NOT EXISTS (SELECT FROM pg_constraint WHERE oid = synapse.followed_key(relation) AND convalidated) \
     UNION SELECT 'a commit in several cells needs PostgreSQL 15; hint: upgrade its nodes' WHERE current_setting('server_version_num')::int < 150000 \
     UNION SELECT 'the server does not count scans; hint: set track_counts = on' WHERE NOT current_setting('track_counts')::boolean ORDER BY 1";
 

@@ -1,5 +1,7 @@
 //! The source's rows of some shards: a snapshot, and then their changes from a temporary slot.
 
+use std::collections::VecDeque;
+
 use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
@@ -13,10 +15,10 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName};
 use tokio_postgres::Client;
 
-use crate::error::Error;
+use crate::error::{ChangeError, Error};
 use crate::moves::readiness;
 use crate::node::Node;
-use crate::tables::changes::{Rows, Step};
+use crate::tables::changes::{Place, Rows, Step};
 use crate::tables::decoder::Decoder;
 use crate::tables::{self, Tables};
 
@@ -24,6 +26,8 @@ use crate::tables::{self, Tables};
 const COPY_BYTES: usize = 64 << 10;
 /// A pause begins when few such pieces are left.
 const CHANGES_BYTES: usize = 128 << 10;
+/// The rows of children wait in memory for the end of their transaction.
+const CHILDREN_BYTES_MAX: usize = 64 << 20;
 
 /// The slot goes when this is dropped.
 pub(crate) struct Stream {
@@ -32,6 +36,9 @@ pub(crate) struct Stream {
     copy: Option<Copy>,
     slot: synapse_wal_client::Stream,
     decoder: Decoder,
+    place: Place,
+    /// Changes that were too many for one piece.
+    pieces: VecDeque<Rows>,
     /// Where the commit of the transaction begins that is being read.
     reached: Lsn,
     /// Transactions that commit from here on are not read yet.
@@ -113,6 +120,8 @@ impl Stream {
             tables,
             version,
             decoder: Decoder::new(shards),
+            place: Place::BetweenTransactions,
+            pieces: VecDeque::new(),
             reached: at,
             end: at,
         })
@@ -126,8 +135,11 @@ impl Stream {
                 rows => return Ok(rows),
             }
         }
+        if let Some(piece) = self.pieces.pop_front() {
+            return Ok(Some(piece));
+        }
         let mut committed = None;
-        while self.reached < self.end && self.decoder.changes.bytes() < CHANGES_BYTES {
+        while self.reached < self.end && self.decoder.changes.bytes(self.place) < CHANGES_BYTES {
             let event = self.slot.next().await?;
             if let Event::XLogData { data, clock, .. } = event.ok_or(Error::StreamEnded)? {
                 committed = self
@@ -139,7 +151,10 @@ impl Stream {
         if let Some((end, clock)) = committed {
             self.release(end, clock).await?;
         }
-        Ok(self.decoder.changes.take())
+        let taken = self.decoder.changes.take(self.place);
+        self.pieces
+            .extend(taken.into_iter().flat_map(|rows| rows.pieces(2 * CHANGES_BYTES)));
+        Ok(self.pieces.pop_front())
     }
 
     /// Moves the end behind all that has committed. The message's own transaction comes after that, so the reading ends.
@@ -178,7 +193,12 @@ impl Stream {
         if let Message::Begin(begin) = message {
             self.reached = begin.final_lsn;
         } else if let Message::Commit(commit) = message {
+            self.place = Place::BetweenTransactions;
             return Ok(Some(commit.end_lsn));
+        } else if self.decoder.changes.bytes(Place::BetweenTransactions) > CHILDREN_BYTES_MAX + CHANGES_BYTES {
+            return Err(Error::Unmovable(ChangeError::TooManyChildren));
+        } else {
+            self.place = Place::WithinTransaction;
         }
         let known = self.decoder.take(&self.tables, message);
         known.map(|_| None).map_err(Error::Unmovable)

@@ -1,18 +1,24 @@
 //! Keeps the changes of a stream that concern the moving shards, and merges them into few statements. It does no IO.
 //!
 //! Between two steps a table has rows that its source had at one moment. So no unique constraint fails that held there.
+//!
+//! The stream does not say which shard a child's row has. The target keeps those whose parents it has got, so they wait for the end
+//! of their transaction, and come after their parents.
 
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use synapse_shard_map::{Key, ShardSet};
+use synapse_shard_map::{Key, Shard, ShardSet};
 use synapse_wal_pgoutput::Value;
 
 use crate::error::ChangeError;
 
 /// What a key or a row costs besides its text.
 const ENTRY_BYTES: usize = 16;
+/// A step ends when it is this large.
+const STEP_BYTES: usize = 128 << 10;
 
 /// What one transaction of the target writes, by the tables' names.
 #[derive(Default, Serialize, Deserialize)]
@@ -37,6 +43,35 @@ pub(crate) enum Step {
         /// False if the shard key is such a value.
         must_exist: bool,
     },
+    /// Whole rows of a table without a key. Each stands for one row, which may be of another shard.
+    DeleteEqual(Vec<Row>),
+}
+
+type Row = Vec<Option<Bytes>>;
+
+impl Rows {
+    /// In pieces of about this size.
+    pub(crate) fn pieces(self, bytes: usize) -> Vec<Rows> {
+        let mut pieces = Vec::<Rows>::new();
+        for step in self.steps {
+            let mut piece = pieces.pop_if(|last| last.bytes < bytes).unwrap_or_default();
+            piece.bytes += step.1.bytes();
+            piece.steps.push(step);
+            pieces.push(piece);
+        }
+        pieces
+    }
+}
+
+impl Step {
+    fn bytes(&self) -> usize {
+        match self {
+            Step::Delete(keys) => keys.iter().map(|key| size(key.iter())).sum(),
+            Step::Insert(text) => text.len(),
+            Step::Update { key, values, .. } => size(key.iter().chain(values.iter().flatten().flatten())),
+            Step::DeleteEqual(rows) => rows.iter().map(|row| size(row.iter().flatten())).sum(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,9 +109,12 @@ impl KeyType {
 pub(crate) struct Layout {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
+    /// Empty for a table without one.
     pub(crate) key: Vec<usize>,
     /// `None` if all its rows are meant: those of a reference table, or of a tenant.
     pub(crate) shard_key: Option<(usize, KeyType)>,
+    /// For a child, whose shard key is its foreign key: a number that is greater than its parent's. Otherwise 0.
+    pub(crate) depth: usize,
 }
 
 /// All that has happened to one key since its table's last step.
@@ -85,12 +123,37 @@ struct Net {
     row: Option<Vec<Option<Bytes>>>,
 }
 
+/// How many rows with equal values have gone from a table without a key, and how many have come afterwards.
+#[derive(Default)]
+struct Count {
+    deleted: usize,
+    inserted: usize,
+}
+
+/// The changes of one table since they were last taken.
+#[derive(Default)]
+struct Open {
+    steps: Vec<Step>,
+    keys: BTreeMap<Vec<Bytes>, Net>,
+    equals: BTreeMap<Row, Count>,
+    bytes: usize,
+}
+
 pub(crate) struct Changes {
     shards: ShardSet,
     /// Whether it has left out a row of another shard.
     pub(crate) has_others: bool,
-    rows: Rows,
-    open: BTreeMap<String, BTreeMap<Vec<Bytes>, Net>>,
+    /// By depth and name.
+    open: BTreeMap<(usize, String), Open>,
+    /// The size of the changes of the tables that are no children, and that of the others.
+    bytes: [usize; 2],
+}
+
+/// Where the stream is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    WithinTransaction,
+    BetweenTransactions,
 }
 
 impl Changes {
@@ -98,13 +161,17 @@ impl Changes {
         Changes {
             shards,
             has_others: false,
-            rows: Rows::default(),
             open: BTreeMap::new(),
+            bytes: [0; 2],
         }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.rows.bytes
+    /// The size of what can be taken at this place.
+    pub(crate) fn bytes(&self, place: Place) -> usize {
+        match place {
+            Place::WithinTransaction => self.bytes[0],
+            Place::BetweenTransactions => self.bytes[0] + self.bytes[1],
+        }
     }
 
     /// Takes an insert, an update or a delete. Of the old row only the key counts.
@@ -116,61 +183,34 @@ impl Changes {
         old: Option<&[Value]>,
         new: Option<&[Value]>,
     ) -> Result<(), ChangeError> {
-        let named = old.filter(|_| table.shard_key.is_none_or(|(at, _)| table.key.contains(&at)));
+        let is_named = |(at, _)| table.key.is_empty() || table.key.contains(&at);
+        let named = old.filter(|_| table.shard_key.is_none_or(is_named));
         let (moved, moves) = (self.has(table, named)?, self.has(table, new)?);
         self.has_others |= [moved, moves].contains(&Some(false));
-        let old = old
-            .filter(|_| moved != Some(false))
-            .map(|old| key(table, old))
-            .transpose()?;
-        let Some(new) = new.filter(|_| moves != Some(false)) else {
-            if let Some(old) = old {
-                self.set(table, old, None);
-            }
-            return Ok(());
-        };
-        let before = old
-            .as_ref()
-            .and_then(|old| self.open.get(&table.name)?.get(old)?.row.as_ref());
-        let filled = new.iter().enumerate().map(|(at, value)| match value {
-            Value::Null => Some(None),
-            Value::Text(text) | Value::Binary(text) => Some(Some(Bytes::copy_from_slice(text))),
-            Value::UnchangedToast => before.map(|row| row[at].clone()),
-        });
-        let values = Vec::from_iter(filled);
-        match (values.iter().cloned().collect::<Option<Vec<_>>>(), old) {
-            (Some(row), old) => {
-                if let Some(old) = old {
-                    self.set(table, old, None);
-                }
-                let key = table.key.iter().map(|at| row[*at].clone().unwrap_or_default());
-                self.set(table, key.collect(), Some(row));
-            }
-            (None, Some(key)) => {
-                self.close(&table.name);
-                self.rows.bytes += size(key.iter().chain(values.iter().flatten().flatten()));
-                let must_exist = moves.is_some();
-                self.rows.steps.push((
-                    table.name.clone(),
-                    Step::Update {
-                        key,
-                        values,
-                        must_exist,
-                    },
-                ));
-            }
-            (None, None) if moves.is_none() => {}
-            (None, None) => return Err(ChangeError::KeyChanged(table.name.clone())),
-        }
+        let open = self.open.entry((table.depth, table.name.clone())).or_default();
+        let before = open.bytes;
+        match table.key.is_empty() {
+            true => open.push_equal(table, (old, moved), (new, moves)),
+            false => open.push(table, old.filter(|_| moved != Some(false)), (new, moves)),
+        }?;
+        self.bytes[table.depth.min(1)] += open.bytes - before;
         Ok(())
     }
 
-    /// `None` if nothing has changed.
-    pub(crate) fn take(&mut self) -> Option<Rows> {
-        for table in Vec::from_iter(self.open.keys().cloned()) {
-            self.close(&table);
+    /// `None` if nothing has changed that can be taken at this place.
+    pub(crate) fn take(&mut self, place: Place) -> Option<Rows> {
+        let mut rows = Rows {
+            bytes: self.bytes(place),
+            ..Rows::default()
+        };
+        let is_due = |(depth, _): &(usize, String), _: &mut Open| *depth == 0 || place == Place::BetweenTransactions;
+        for ((depth, table), mut open) in self.open.extract_if(.., is_due) {
+            open.close();
+            self.bytes[depth.min(1)] -= open.bytes;
+            rows.steps
+                .extend(open.steps.into_iter().map(|step| (table.clone(), step)));
         }
-        Some(std::mem::take(&mut self.rows)).filter(|rows| !rows.steps.is_empty())
+        Some(rows).filter(|rows| !rows.steps.is_empty())
     }
 
     /// Whether a row is of the moving shards. `None` if the stream does not say.
@@ -178,37 +218,146 @@ impl Changes {
         let Some((at, key_type)) = table.shard_key else {
             return Ok(row.map(|_| true));
         };
-        let Some(Value::Text(text)) = row.map(|row| row[at]) else {
-            return Ok(None);
+        let text = match row.map(|row| row[at]) {
+            Some(Value::Null) => return Ok(Some(self.shards.contains(Shard::OF_NULL))),
+            Some(Value::Text(text)) if table.depth == 0 => text,
+            Some(Value::Text(_) | Value::Binary(_) | Value::UnchangedToast) | None => return Ok(None),
         };
         let key = key_type.parse(text);
         let key = key.ok_or_else(|| ChangeError::KeyUnreadable(table.name.clone()))?;
         Ok(Some(self.shards.contains(key.shard())))
     }
+}
 
-    fn set(&mut self, table: &Layout, key: Vec<Bytes>, row: Option<Vec<Option<Bytes>>>) {
-        self.rows.bytes += size(key.iter().chain(row.iter().flatten().flatten()));
+/// A row of the stream, and what [`Changes::has`] says of it.
+type Seen<'a, 'v> = (Option<&'a [Value<'v>]>, Option<bool>);
+
+impl Open {
+    fn push(&mut self, table: &Layout, old: Option<&[Value]>, (new, moves): Seen<'_, '_>) -> Result<(), ChangeError> {
+        let old = old.map(|old| key(table, old)).transpose()?;
+        let Some(new) = new.filter(|_| moves != Some(false)) else {
+            if let Some(old) = old {
+                self.set(old, None);
+            }
+            return Ok(());
+        };
+        let before = old.as_ref().and_then(|old| self.keys.get(old)?.row.as_ref());
+        let values = filled(new, before);
+        match (values.iter().cloned().collect::<Option<Row>>(), old) {
+            (Some(row), old) => {
+                if let Some(old) = old {
+                    self.set(old, None);
+                }
+                let key = table.key.iter().map(|at| row[*at].clone().unwrap_or_default());
+                self.set(key.collect(), Some(row));
+            }
+            (None, Some(key)) => {
+                // A child's row must not be inserted with a parent that it has left since. Its update can come first.
+                let new_key = Vec::from_iter(table.key.iter().filter_map(|at| values[*at].clone().flatten()));
+                match table.depth {
+                    0 => self.close(),
+                    _ if self.keys.contains_key(&new_key) => return Err(ChangeError::KeyChanged(table.name.clone())),
+                    _ => {}
+                }
+                let must_exist = moves.is_some();
+                let step = Step::Update {
+                    key,
+                    values,
+                    must_exist,
+                };
+                self.bytes += step.bytes();
+                self.steps.push(step);
+            }
+            (None, None) if moves.is_none() => {}
+            (None, None) => return Err(ChangeError::KeyChanged(table.name.clone())),
+        }
+        Ok(())
+    }
+
+    /// The stream has all of such a table's old row. A delete and an insert of equal rows both count: their parent may have come.
+    fn push_equal(
+        &mut self,
+        table: &Layout,
+        (old, moved): Seen<'_, '_>,
+        (new, moves): Seen<'_, '_>,
+    ) -> Result<(), ChangeError> {
+        let whole = |row, before| {
+            let row = filled(row, before).into_iter().collect::<Option<Row>>();
+            row.ok_or_else(|| ChangeError::KeyMissing(table.name.clone()))
+        };
+        let old = old.map(|old| whole(old, None)).transpose()?;
+        let new = new.map(|new| whole(new, old.as_ref())).transpose()?;
+        // Only a shard key that has stayed is missing from a new row.
+        let moves = moves.or(moved.filter(|_| table.depth == 0));
+        if let Some(old) = old.filter(|_| moved != Some(false)) {
+            match self.count(old) {
+                Count { deleted, inserted: 0 } => *deleted += 1,
+                Count { inserted, .. } => *inserted -= 1,
+            }
+        }
+        if let Some(new) = new.filter(|_| moves != Some(false)) {
+            self.count(new).inserted += 1;
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, row: Row) -> &mut Count {
+        self.bytes += size(row.iter().flatten());
+        self.equals.entry(row).or_default()
+    }
+
+    fn set(&mut self, key: Vec<Bytes>, row: Option<Row>) {
+        self.bytes += size(key.iter().chain(row.iter().flatten().flatten()));
         let first = Net {
             may_have_existed: row.is_none(),
             row: None,
         };
-        let keys = self.open.entry(table.name.clone()).or_default();
-        keys.entry(key).or_insert(first).row = row;
+        self.keys.entry(key).or_insert(first).row = row;
     }
 
-    fn close(&mut self, table: &str) {
-        let (mut keys, mut text) = (Vec::new(), BytesMut::new());
-        for (key, net) in self.open.remove(table).unwrap_or_default() {
+    fn close(&mut self) {
+        let (mut keys, mut equals, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, net) in std::mem::take(&mut self.keys) {
             keys.extend(net.may_have_existed.then_some(key));
-            if let Some(row) = net.row {
-                write_line(&row, &mut text);
-            }
+            rows.extend(net.row);
         }
-        let delete = (!keys.is_empty()).then_some(Step::Delete(keys));
-        let insert = (!text.is_empty()).then(|| Step::Insert(text.freeze()));
-        let steps = delete.into_iter().chain(insert);
-        self.rows.steps.extend(steps.map(|step| (table.to_owned(), step)));
+        for (row, Count { deleted, inserted }) in std::mem::take(&mut self.equals) {
+            equals.extend(repeat_n(row.clone(), deleted));
+            rows.extend(repeat_n(row, inserted));
+        }
+        let of_row = |row: &Row| size(row.iter().flatten());
+        self.steps
+            .extend(in_steps(keys, |key| size(key.iter())).map(Step::Delete));
+        self.steps.extend(in_steps(equals, of_row).map(Step::DeleteEqual));
+        self.steps.extend(in_steps(rows, of_row).map(|rows| {
+            let mut text = BytesMut::new();
+            rows.iter().for_each(|row| write_line(row, &mut text));
+            Step::Insert(text.freeze())
+        }));
     }
+}
+
+/// A value that the stream lacks is taken from the row as it was before, and otherwise has no entry.
+fn filled(row: &[Value], before: Option<&Row>) -> Vec<Option<Option<Bytes>>> {
+    let value = |(at, value): (usize, &Value)| match value {
+        Value::Null => Some(None),
+        Value::Text(text) | Value::Binary(text) => Some(Some(Bytes::copy_from_slice(text))),
+        Value::UnchangedToast => before.map(|row| row[at].clone()),
+    };
+    row.iter().enumerate().map(value).collect()
+}
+
+fn in_steps<T>(all: Vec<T>, size_of: impl Fn(&T) -> usize) -> impl Iterator<Item = Vec<T>> {
+    let mut all = all.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let step = Vec::from_iter(std::iter::from_fn(|| {
+            let next = all.next_if(|_| bytes < STEP_BYTES)?;
+            bytes += size_of(&next);
+            Some(next)
+        }));
+        (!step.is_empty()).then_some(step)
+    })
 }
 
 fn key(table: &Layout, row: &[Value]) -> Result<Vec<Bytes>, ChangeError> {

@@ -3,8 +3,8 @@
 use tokio_postgres::Client;
 
 use crate::error::Error;
-use crate::tables::Tables;
 use crate::tables::changes::{Rows, Step};
+use crate::tables::{Sharded, Tables};
 
 /// The statistics do not know of the rows that have just come.
 const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; \
@@ -17,10 +17,16 @@ pub(crate) async fn write(session: &Client, tables: &Tables, rows: Rows) -> Resu
     }
     for (name, step) in rows.steps {
         let table = tables.0.get(&name);
-        let table = &table.ok_or_else(|| Error::NotSharded(name.clone()))?.rows;
+        let Sharded {
+            rows: table,
+            has_parent,
+            ..
+        } = table.ok_or_else(|| Error::NotSharded(name.clone()))?;
+        let filter = has_parent.as_deref().filter(|_| !rows.is_copy);
         let written = match step {
             Step::Delete(keys) => table.delete(session, &keys).await.map(|()| true),
-            Step::Insert(text) => table.insert(session, text).await.map(|()| true),
+            Step::Insert(text) => table.insert(session, text, filter).await.map(|()| true),
+            Step::DeleteEqual(rows) => table.delete_equal(session, &rows).await.map(|()| true),
             Step::Update {
                 key,
                 values,

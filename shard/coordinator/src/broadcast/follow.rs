@@ -55,10 +55,12 @@ pub(super) async fn changes(branches: &mut Branches<'_, impl Cells>, round: Roun
         let is_hex = |batch: &String| batch.bytes().all(|byte| byte.is_ascii_hexdigit());
         let Some(row) = taken?
             .pop()
-            .filter(|row| row.len() == 3 && row[0].as_ref().is_some_and(is_hex))
+            .filter(|row| row.len() >= 3 && row[0].as_ref().is_some_and(is_hex))
         else {
             return Ok(());
         };
+        let has_new_meanings = row.get(3).is_some_and(|note| note.iter().any(|what| !what.is_empty()));
+        branches.distributed().broadcasting.has_new_meanings |= has_new_meanings;
         batch(branches, row[0].as_deref().unwrap_or_default(), &cells_in(row.get(1))).await?;
         if row[2].as_deref() != Some("t") {
             return Ok(());

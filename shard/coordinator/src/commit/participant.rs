@@ -62,8 +62,7 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
 
     /// A final commit makes a failover wait for the lost node. Only a change of all cells is worth that.
     pub(super) fn require_provisional(&self) -> Result<(), Failure> {
-        let why = "The transaction has truncated a table there, or made or dropped a temporary one. Or the cell's \
-                   commits do not wait for a quorum.";
+        let why = "The transaction has truncated a table there. Or the cell's commits do not wait for a quorum.";
         let problem = || {
             self.refused("0A000", why)
                 .hint("Give that cell's statements a transaction of their own.")

@@ -8,6 +8,7 @@ use synapse_shard_router::Values;
 use synapse_shard_sql::Located;
 
 use super::Guesses;
+use crate::others::kept;
 
 /// A statement with more values hardly belongs to one tenant.
 const VALUES_MAX: usize = 200;
@@ -135,12 +136,6 @@ impl Seen {
             is_read_committed: *is_read_committed == "t",
         })
     }
-}
-
-/// A statement that each connection prepares once.
-pub(crate) fn kept(sql: &str, values: &[&[u8]]) -> Bound {
-    let id = blake3::hash(sql.as_bytes()).as_bytes().first_chunk().copied();
-    Bound::of(sql, values).kept_as(id.map(u128::from_le_bytes))
 }
 
 fn array(elements: impl Iterator<Item = impl ToString>) -> String {

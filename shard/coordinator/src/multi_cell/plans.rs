@@ -144,6 +144,7 @@ pub(super) async fn plan(
             plan
         }
     };
+    query.follow(&plan);
     let room = branches.relay().room(host.limits().gather_bytes);
     Ok(Run {
         query,

@@ -63,7 +63,7 @@ pub(super) async fn repeat_for(branches: &mut Branches<'_, impl Cells>, discord:
     }
 }
 
-pub(super) async fn wait_for(branches: &mut Branches<'_, impl Cells>, discord: Discord) -> Result<(), Failure> {
+pub(crate) async fn wait_for(branches: &mut Branches<'_, impl Cells>, discord: Discord) -> Result<(), Failure> {
     let (host, now, cells) = (branches.host, branches.host.now(), snapshots::believe_map(branches));
     host.count(Counted::SnapshotRetry);
     if let Some(problem) = host.interruption() {

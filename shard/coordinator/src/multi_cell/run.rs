@@ -254,10 +254,10 @@ async fn answer(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result
     if let Some(strategy) = plan.strategy() {
         branches.host.count(Counted::MultiCellQuery(strategy));
     }
-    let assignment = snapshots::take(branches, &run).await?;
-    if plan.explain.as_ref().is_none_or(|explain| explain.analyzes) {
-        stages::gather(branches, &mut run, &assignment).await?;
-    }
+    let assignment = match plan.explain.as_ref().is_none_or(|explain| explain.analyzes) {
+        true => stages::gather(branches, &mut run).await?,
+        false => snapshots::take(branches, &run).await?,
+    };
     let mut stream = match plan.ending {
         _ if plan.explain.is_some() => explain::explain(branches, &run, &assignment).await?,
         Ending::Statement => return final_query(branches, &run, assignment.of_final).await,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Discord, Needs, Shard, ShardSet, Snapshot, Version, must_be_current};
-use synapse_shard_planner::{Ending, Fragment, Plan, Printed, Site, Strays};
+use synapse_shard_planner::{Ending, Fragment, Plan, Printed, Site, Strays, Work};
 use synapse_shard_relay::{Bound, InternalExchange, Problem, Results, internal};
 use synapse_shard_router::Demand;
 use synapse_shard_sql::Route;
@@ -21,6 +21,8 @@ use crate::port::{Access, Cells, Connection, Host, Node};
 use crate::routing::Isolation;
 
 pub(super) const SNAPSHOT: &str = "SELECT synapse.snapshot()";
+/// Otherwise a server gives no snapshot to a transaction that has changed names or code.
+const PLANS_ANEW: &str = "SET LOCAL synapse.ddl_plans_anew = 'on'";
 const LOCK: &str = "SELECT synapse.lock_served()";
 pub(super) const MARK: &str = "SELECT synapse.mark_commits()";
 const SHOWS_NEW: &str = "SELECT synapse.shows_new_commit()";
@@ -58,8 +60,16 @@ impl Assignment {
 
     /// The fragments that read the tables of this cell.
     pub(super) fn fragments_in(&self, cell: CellName, plan: &Plan) -> Vec<usize> {
-        let is_its = |at: &usize| plan.fragments[*at].site != Site::Session && self.of_fragments[*at].contains(&cell);
+        let reads = |fragment: &Fragment| fragment.site != Site::Session && fragment.work != Work::Writes;
+        let is_its = |at: &usize| reads(&plan.fragments[*at]) && self.of_fragments[*at].contains(&cell);
         (0..plan.fragments.len()).filter(is_its).collect()
+    }
+
+    /// The cells that run a final query by themselves, or a `WITH` query that writes.
+    pub(super) fn writers(&self, plan: &Plan) -> impl Iterator<Item = CellName> {
+        let fragments = plan.fragments.iter().zip(&self.of_fragments);
+        let early = fragments.filter(|(fragment, _)| fragment.work == Work::Writes);
+        early.flat_map(|(_, cells)| cells).chain(&self.of_stream).copied()
     }
 
     /// Whether a cell has the shards that its pieces were printed for. One that was not counted on has none.
@@ -168,7 +178,7 @@ pub(super) fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believe
         marked: BTreeSet::new(),
         written: if !plan.locks {
             ShardSet::EMPTY
-        } else if plan.ending == Ending::Write {
+        } else if plan.ending == Ending::Write && !plan.locks_early() {
             stream
         } else {
             all
@@ -196,7 +206,7 @@ pub(super) async fn take(branches: &mut Branches<'_, impl Cells>, run: &Run) -> 
     }
     loop {
         let mut assignment = assign(branches, run, believed);
-        let mut cells = BTreeSet::from_iter(assignment.answers.keys().chain(&assignment.of_stream).copied());
+        let mut cells = BTreeSet::from_iter(assignment.answers.keys().copied().chain(assignment.writers(&run.plan)));
         let reads = !assignment.answers.is_empty()
             || run.plan.is_unproven
             || matches!(run.plan.ending, Ending::Rows(_) | Ending::Copy(_));
@@ -357,6 +367,9 @@ async fn bind_between(
     let look = Bound::of(SNAPSHOT, &[]);
     for &cell in cells {
         let mut turn = branches.turn_in(cell)?;
+        if turn.distributed().broadcasting.has_new_meanings {
+            internal::run(&mut turn.binding, &Bound::of(PLANS_ANEW, &[]));
+        }
         let what = what.filter(|(run, _)| run.plan.explain.as_ref().is_none_or(|explain| explain.analyzes));
         if what.is_some_and(|(_, assignment)| {
             assignment
@@ -369,11 +382,7 @@ async fn bind_between(
         internal::run(&mut turn.binding, &look);
         let Some((run, assignment)) = what else { continue };
         if let Some(answers) = assignment.answers.get(&cell) {
-            note_piece(
-                &mut turn,
-                &run.query.verdict,
-                Touch::changes_if(run.plan.locks && !run.plan.is_write),
-            );
+            note_piece(&mut turn, &run.query.verdict, Touch::changes_if(run.plan.locks_early()));
             internal::bind(&mut turn.binding, FRAGMENTS, &run.bound(answers, Results::Text));
         } else if assignment.of_stream.contains(&cell) && run.plan.ending != Ending::Write && run.plan.explain.is_none()
         {

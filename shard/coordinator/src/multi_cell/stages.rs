@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
-use synapse_shard_planner::{FragmentColumn, Site, Strays};
+use synapse_shard_planner::{FragmentColumn, Gathered, Site, Strays, Work};
 use synapse_shard_relay::wire::{FromServer, values};
-use synapse_shard_relay::{Bound, InternalExchange, Results, Room, internal};
+use synapse_shard_relay::{Bound, InternalExchange, Problem, Results, Room, internal};
 use synapse_shard_sql::Ids;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
-use crate::multi_cell::PLAN_FOR_ROWS;
+use crate::claims;
 use crate::multi_cell::run::{Run, Touch, messages, note_piece, rows_of_each};
 use crate::multi_cell::snapshots::Assignment;
+use crate::multi_cell::{PLAN_FOR_ROWS, snapshots};
 use crate::port::{Cells, Host};
 
 /// The name of that portal.
@@ -23,20 +24,57 @@ pub(super) const FRAGMENTS: &[u8] = b"synapse_parts";
 const ON_ROWS: &[u8] = b"synapse_on_rows";
 const FEED: &str = "SELECT pg_catalog.set_config($1, $2, true) IS NULL";
 
-pub(super) async fn gather(
+/// A queue has one winner in each round, so this is about how many workers it can have.
+const TRIES_MAX: usize = 1_000;
+
+/// Takes the snapshots and gathers, until the statement has locked each row that it has chosen.
+pub(super) async fn gather(branches: &mut Branches<'_, impl Cells>, run: &mut Run) -> Result<Assignment, Failure> {
+    for _ in 0..TRIES_MAX {
+        let assignment = snapshots::take(branches, run).await?;
+        order_draws(branches, run, &assignment).await?;
+        let Some(missed) = gather_stages(branches, run, &assignment).await? else {
+            return Ok(assignment);
+        };
+        if run
+            .plan
+            .fragments
+            .iter()
+            .any(|it| it.work == Work::Writes && it.stage < missed)
+        {
+            break;
+        }
+        run.gathered = Gathered::default();
+        run.room.clear();
+    }
+    let what =
+        "could not serialize access, because other transactions have taken the rows that the statement has chosen";
+    Err(Failure::Refused(Problem::new("40001", what).hint("Run it again.")))
+}
+
+/// The cells that will insert rows whose ids another one draws.
+async fn order_draws(
     branches: &mut Branches<'_, impl Cells>,
-    run: &mut Run,
+    run: &Run,
     assignment: &Assignment,
 ) -> Result<(), Failure> {
-    let plan = Arc::clone(&run.plan);
-    if let Some(table) = &plan.numbers {
-        let borrowers = BTreeSet::from_iter(assignment.of_stream.iter().copied().filter(|cell| !cell.is_main()));
+    let borrowers = BTreeSet::from_iter(assignment.writers(&run.plan).filter(|cell| !cell.is_main()));
+    for table in &run.plan.numbers {
         for &cell in &borrowers {
             let order = Bound::of(Ids::ORDER, &[table.as_bytes(), b"f"]);
             internal::run(&mut branches.turn_in(cell)?.binding, &order);
         }
         rows_of_each(branches, &borrowers).await?;
     }
+    Ok(())
+}
+
+/// Returns the stage of a fragment that has not got all the rows that it was to lock.
+async fn gather_stages(
+    branches: &mut Branches<'_, impl Cells>,
+    run: &mut Run,
+    assignment: &Assignment,
+) -> Result<Option<usize>, Failure> {
+    let plan = Arc::clone(&run.plan);
     for stage in 0..plan
         .fragments
         .iter()
@@ -73,15 +111,40 @@ pub(super) async fn gather(
             }
         }
         take_rows(branches, run, asked).await?;
-        for at in 0..plan.fragments.len() {
-            if plan.fragments[at].site == Site::Session && plan.fragments[at].stage == stage {
+        for (at, fragment) in plan.fragments.iter().enumerate().filter(|(_, it)| it.stage == stage) {
+            if fragment.work == Work::Writes {
+                Box::pin(write(branches, run, assignment, at)).await?;
+            } else if fragment.site == Site::Session {
                 let cell = assignment.of_fragments[at][0];
                 put_on_rows(branches, cell, run, at)?;
                 take_rows(branches, run, vec![(cell, vec![at])]).await?;
+            } else if plan.has_missed(at, &run.gathered) {
+                return Ok(Some(stage));
             }
         }
     }
-    Ok(())
+    Ok(None)
+}
+
+/// Runs a `WITH` query that writes, in one cell after the other.
+async fn write(
+    branches: &mut Branches<'_, impl Cells>,
+    run: &mut Run,
+    assignment: &Assignment,
+    at: usize,
+) -> Result<(), Failure> {
+    let limit = branches.host.limits().gather_bytes;
+    for &cell in &assignment.of_fragments[at] {
+        let printed = run.plan.write(at, run.parameters(), assignment.strays(cell), limit);
+        let mut turn = branches.turn_in(cell)?;
+        if let Some(sql) = claims::setting(&mut turn, &run.query.verdict) {
+            internal::run(&mut turn.binding, &Bound::of(sql, &[]));
+        }
+        note_piece(&mut turn, &run.query.verdict, Touch::Changes);
+        internal::run(&mut turn.binding, &run.bound(&printed, Results::Text));
+        take_rows(branches, run, vec![(cell, vec![at])]).await?;
+    }
+    claims::check(branches).await
 }
 
 /// Gives a cell these columns as settings of its transaction.

@@ -224,8 +224,7 @@ async fn begin_again(
     reading: Reading,
 ) -> Result<Stream, Failure> {
     let mut run = plans::plan(branches, query, reading).await?;
-    let assignment = snapshots::take(branches, &run).await?;
-    stages::gather(branches, &mut run, &assignment).await?;
+    let assignment = stages::gather(branches, &mut run).await?;
     stream::open(branches, &run, &assignment).await
 }
 

@@ -6,7 +6,7 @@ use synapse_shard_relay::{Arguments, Columns, Problem, Sent, effects, sequences}
 use synapse_shard_sql::InsertRows;
 
 use crate::dispatcher::Turn;
-use crate::locate::wanted::kept;
+use crate::others::kept;
 
 /// Connections keep the query for the default keys of so many rows prepared. It has nothing of the client's text.
 const KEPT_KEYS_MAX: usize = 4;

@@ -150,7 +150,9 @@ impl<'a> Placer<'_, 'a> {
     pub(crate) fn can_feed(&self, id: QueryId) -> bool {
         let query = &self.model[id];
         let has_columns = matches!(query.role, Role::Exists) || !query.is(Trait::Open);
-        query.outer.is_empty() && has_columns && (query.outer_ctes.is_empty() || self.query(id).is_ok())
+        query.outer.is_empty()
+            && has_columns
+            && (query.outer_ctes.is_empty() || query.locks() || self.query(id).is_ok())
     }
 }
 

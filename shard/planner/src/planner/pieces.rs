@@ -56,11 +56,7 @@ impl Planner<'_, '_> {
         let Role::Cte(cte, _) = self.model[cte].role else {
             return Err(Refusal::spelling());
         };
-        let start = offset(cte.location);
-        let mut pieces = self.text.pieces_at(start).skip(1);
-        pieces.find(|piece| self.text.sql[piece.clone()].eq_ignore_ascii_case("as"));
-        let body = pieces.find(|piece| self.text.sql[piece.clone()].starts_with('('));
-        Ok(start..body.ok_or_else(Refusal::spelling)?.end)
+        Ok(offset(cte.location)..self.text.body_of(cte)?.end)
     }
 
     /// The text of a write, as far as a `WHERE` could follow.

@@ -3,6 +3,7 @@
 use synapse_shard_sql::KeyType;
 
 use super::Planner;
+use crate::facts::Storage;
 use crate::model::{Column, ItemId, QueryId, Source};
 use crate::place::Needs;
 use crate::refusal::{Result, require};
@@ -10,10 +11,14 @@ use crate::sql::Bit;
 
 /// True for the rows whose key belongs to a shard that the cell serves. Those without a key count for shard 0.
 pub(crate) fn is_served(key: &str, key_type: KeyType) -> String {
-    format!(
-        "pg_catalog.get_bit((SELECT synapse.served()), COALESCE(synapse.shard_of(CAST({key} AS {})), 0)) OPERATOR(pg_catalog.=) 1",
+    serves(&format!(
+        "COALESCE(synapse.shard_of(CAST({key} AS {})), 0)",
         key_type.sql()
-    )
+    ))
+}
+
+fn serves(shard: &str) -> String {
+    format!("pg_catalog.get_bit((SELECT synapse.served()), {shard}) OPERATOR(pg_catalog.=) 1")
 }
 
 impl Planner<'_, '_> {
@@ -40,16 +45,27 @@ impl Planner<'_, '_> {
 
     /// What hides the strays of a table or a view, where that has its name. A subquery has an anchor of its own.
     pub(crate) fn key_filter(&self, item: ItemId) -> Result<Option<String>> {
-        if !matches!(self.model[item].source, Source::Table(_)) {
+        let Source::Table(table) = self.model[item].source else {
             return Ok(None);
-        }
+        };
+        let of_child = || {
+            let Storage::Sharded { key, .. } = &table.storage else {
+                return None;
+            };
+            let at = table.columns.iter().position(|column| column.name == *key)?;
+            Some(serves(
+                &table.parent_shard(&self.model.name_of(Column { item, at })?, true)?,
+            ))
+        };
         let keys = self.placer.item(item)?.keys;
         let named = keys
             .iter()
             .filter(|(_, key)| !key.is_weak)
             .find_map(|&(at, key)| Some(is_served(&self.model.name_of(Column { item, at })?, key.key_type)));
         Ok(Some(
-            named.unwrap_or_else(|| "(SELECT synapse.refuse_strays())".to_owned()),
+            named
+                .or_else(of_child)
+                .unwrap_or_else(|| "(SELECT synapse.refuse_strays())".to_owned()),
         ))
     }
 

@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{ColumnRef, SelectStmt};
 use pg_raw_parse::raw::{A_Expr_Kind, MinMaxOp, SQLValueFunctionOp as Op, SubLinkType};
-use synapse_shard_sql::tree::{bare_name, function_name, is_star, type_name};
+use synapse_shard_sql::tree::{bare_name, function_name, is_star, nodes, type_name};
 
 use super::Resolver;
 use super::names::{Entry, Scope, showing, uses};
@@ -119,6 +119,25 @@ impl<'a> Resolver<'a> {
         query.outputs = outputs;
         query.traits.retain(|what| *what != Trait::Open || is_open);
         Ok(())
+    }
+
+    /// `SELECT * FROM unnest(…)` has as many columns as its `INSERT` names.
+    pub(super) fn count_inserted(&mut self, id: QueryId, columns: usize) {
+        let query = &mut self.model[id];
+        let is_of_functions = |select: &SelectStmt| {
+            let mut from = select.from_clause().iter();
+            !select.from_clause().is_empty()
+                && from.all(|item| matches!(item, Node::RangeFunction(_)))
+                && !nodes(query.node, |_| true).any(|node| matches!(node, Node::SubLink(_)))
+        };
+        if columns > 0 && query.is(Trait::Open) && query.select().is_some_and(is_of_functions) {
+            query.traits.remove(&Trait::Open);
+            query.outputs = Vec::from_iter((1..=columns).map(|at| Output {
+                name: format!("column{at}"),
+                node: Node::None,
+                meaning: None,
+            }));
+        }
     }
 
     /// Returns whether it may have further columns.

@@ -1,6 +1,8 @@
 //! `INSERT … SELECT` into a sharded table. If the rows keep their shard key, each cell inserts its own. Otherwise a fragment reads
 //! them, and each cell picks those of its shards.
 
+pub(super) mod values;
+
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 use pg_raw_parse::raw::OverridingKind;
@@ -19,7 +21,7 @@ use crate::sql::{Sql, column, sql};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
-    let (Node::InsertStmt(insert), Storage::Sharded { key, key_type }) =
+    let (Node::InsertStmt(insert), Storage::Sharded { key, key_type, .. }) =
         (planner.model[STATEMENT].node, &target.table.storage)
     else {
         return Ok(None);
@@ -38,6 +40,7 @@ fn plan_rows(
 ) -> Result<()> {
     let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
     let query = &planner.model[rows];
+    values::give_types(planner, insert, table)?;
     let in_table = table.columns.iter().position(|column| column.name == key);
     let position = inserted_position(insert, key, in_table.filter(|at| *at < query.outputs.len()));
     if position.is_none() && insert.cols().is_empty() {
@@ -47,14 +50,17 @@ fn plan_rows(
         insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
         "the INSERT needs several cells, and overrides its values",
     )?;
-    let together = planner.attempt(|planner| keep_key(planner, rows, position, key_type));
+    let is_child = matches!(table.storage, Storage::Sharded { guard: Some(_), .. });
+    let together = planner.attempt(|planner| keep_key(planner, rows, position.filter(|_| !is_child), key_type));
     let Err(why) = together else { return Ok(()) };
     planner.reasons.push(why.what);
     require(
         !query.is(Trait::Open),
         "only the server knows the columns of the INSERT's query",
     )
-    .map_err(|refusal| refusal.hint("Name them in the place of the *."))?;
+    .map_err(|refusal| {
+        refusal.hint("Name them in the place of the *. If RETURNING has to keep their order, send INSERT … VALUES.")
+    })?;
     let (mut fragment, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
     let at = position.unwrap_or(query.outputs.len());
     let (mut names, mut draws) = (Vec::new(), sql!["*"]);
@@ -63,11 +69,12 @@ fn plan_rows(
         draws.push(format!(", CAST(synapse.next_key({table}) AS {of_type})"));
         names.push(quoted(key));
     }
-    for id in planner.placer.tables.numbered(Some(&table.schema), &table.name) {
+    for id in &table.numbered(planner.placer.facts, planner.placer.tables) {
         if inserted_position(insert, &id.name, Some(id.position)).is_none() {
             draws.push(draw_ids(table, id, fragment));
             names.push(quoted(&id.name));
-            planner.numbers = Some(table.sql());
+            planner.numbers.push(table.sql());
+            planner.numbers.dedup();
         }
     }
     if !names.is_empty() {
@@ -78,7 +85,14 @@ fn plan_rows(
         name_columns(planner, insert, &names.join(", "))?;
     }
     planner.divides_rows = true;
-    let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
+    planner.offers_rows |= is_child;
+    let value = format!("synapse_rows.{}", column(at));
+    let is_own = match table.parent_shard(&value, false) {
+        Some(shard) => {
+            format!("synapse.takes_row((SELECT synapse.served()), {shard}, CAST({value} AS pg_catalog.text))")
+        }
+        None => is_served(&value, key_type),
+    };
     let own_rows = sql![select_from(outputs, fragment), " WHERE ", is_own];
     planner.edits.replace(span, own_rows);
     Ok(())

@@ -1,28 +1,24 @@
-//! A read that locks rows, and sorts them. Only a cell can lock its rows, so the whole query is pushed down, or refused.
+//! A read that locks rows. Only a cell can lock its rows, so the whole query is pushed down, or refused.
 
 use super::whole_query;
-use crate::model::STATEMENT;
-use crate::place::{Freedom, Site};
+use crate::model::{QueryId, STATEMENT};
+use crate::place::Freedom;
 use crate::plan::Ending;
 use crate::planner::Planner;
-use crate::refusal::{Refusal, Result, require};
+use crate::refusal::{Refusal, Result};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
-    let select = planner.model[STATEMENT].select();
-    let Some(select) = select.filter(|select| !select.locking_clause().is_empty()) else {
-        return Ok(None);
-    };
-    let placed = planner
-        .placer
-        .unsorted(STATEMENT, Freedom::None)
-        .map_err(locks_several_cells)?;
-    let is_sorted_split = placed.site == Site::Split && !select.sort_clause().is_empty();
-    require(is_sorted_split, "no cell can answer it alone").map_err(locks_several_cells)?;
-    whole_query::apply(planner, STATEMENT)?;
-    Ok(Some(Ending::Statement))
+    match planner.model[STATEMENT].locks() {
+        true => lock(planner, STATEMENT).map(|()| Some(Ending::Statement)),
+        false => Ok(None),
+    }
 }
 
-fn locks_several_cells(why: Refusal) -> Refusal {
-    Refusal::new(format!("the statement locks rows of several cells, and {}", why.what))
-        .hint("Read the keys first, and then lock the rows of each table.")
+/// Afterwards the last fragment locks the rows of this query.
+pub(super) fn lock(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
+    planner.placer.unsorted(id, Freedom::None).map_err(|why| {
+        Refusal::new(format!("the statement locks rows of several cells, and {}", why.what))
+            .hint("Read the keys first, and then lock the rows of each table.")
+    })?;
+    whole_query::apply(planner, id).map(drop)
 }

@@ -1,10 +1,10 @@
-//! A write of a table that is not sharded, or an `INSERT … VALUES`. Fragments read the other tables, and the final query finds
+//! A write of a table that is not sharded, or an `INSERT … VALUES` with one plain key. Fragments read the other tables, and the final query finds
 //! its cell as any statement does.
 
-use pg_raw_parse::Node;
 use synapse_shard_sql::tree::own_nodes;
 
 use super::gather_relations::gather_items;
+use super::insert_select::values as insert_values;
 use crate::model::{ItemId, QueryId, STATEMENT, Source, Trait};
 use crate::plan::Ending;
 use crate::planner::Planner;
@@ -12,15 +12,8 @@ use crate::planner::writes::Target;
 use crate::refusal::Result;
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
-    let (model, target) = (planner.model, Target::of(planner)?);
-    let is_values = |rows: &QueryId| {
-        model[*rows]
-            .select()
-            .is_some_and(|select| !select.values_lists().is_empty())
-    };
-    let inserts_values =
-        matches!(model[STATEMENT].node, Node::InsertStmt(_)) && model[STATEMENT].arms.iter().all(is_values);
-    if target.is_sharded() && !inserts_values {
+    let target = Target::of(planner)?;
+    if target.is_sharded() && !insert_values::is_of_one_cell(planner, target.table) {
         return Ok(None);
     }
     let others = match target.keeps_to_found_rows(planner) {

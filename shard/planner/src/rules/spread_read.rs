@@ -22,7 +22,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
 fn ending_of(planner: &Planner<'_, '_>) -> Option<Ending> {
     let Settings { depth, spreads, .. } = planner.settings;
     match (planner.statement, limit(planner.model[STATEMENT].select()?)?) {
-        _ if depth != Depth::Best || spreads == Spreads::Nothing => None,
+        _ if depth != Depth::Best || spreads == Spreads::Nothing || !planner.fragments.is_empty() => None,
         (Node::SelectStmt(_), limit) => Some(Ending::Rows(limit)),
         (Node::CopyStmt(copy), Limit::None) if copy.filename().is_none() && spreads == Spreads::QueriesAndCopies => {
             Some(Ending::Copy(header(copy)))

@@ -1,5 +1,7 @@
 //! A query that the cells answer as a whole. The final query sorts and limits their rows once more.
 
+mod candidates;
+
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, SortBy};
 use pg_raw_parse::raw::{LimitOption, SortByDir, SortByNulls};
@@ -8,16 +10,30 @@ use synapse_shard_sql::tree::distinct_on;
 
 use super::Pushed;
 use crate::model::{QueryId, Role, Trait, integer};
-use crate::place::{Freedom, Site};
-use crate::plan::{Fragment, Strategy};
+use crate::place::{Freedom, Needs, Site};
+use crate::plan::{Fragment, Strategy, Work};
 use crate::planner::{Planner, has, has_collation, select_from};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, column, sql};
+use crate::text::TextRange;
 
 /// The columns of a fragment: those of its query, and what that is sorted by.
 struct Columns {
     ids: Vec<String>,
     further: Sql,
+}
+
+/// The pieces of a query that each cell sorts.
+struct Sorted {
+    /// All up to the end of its own columns.
+    targets: TextRange,
+    further: Sql,
+    /// How many both are.
+    columns: usize,
+    /// From there to its `ORDER BY`.
+    rows: TextRange,
+    order: Option<TextRange>,
+    lock: Option<TextRange>,
 }
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<Pushed> {
@@ -34,15 +50,19 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<Pushed
     require(!has_own_collation, "a side of a set operation has COLLATE")?;
     planner.provide(&unsorted.needs)?;
     let (span, select) = (planner.span(id)?, query.select().ok_or_else(Refusal::spelling)?);
-    let (own, columns, [before, after]) = match placed {
-        Ok(_) => (planner.piece(span.clone()), query.outputs.len(), Default::default()),
-        Err(why) if unsorted.site != Site::Split => return Err(why),
-        Err(_) => sorted_fragment(planner, id, select)?,
+    let (own, [before, after]) = match placed {
+        Err(_) if unsorted.site == Site::Split => sorted_fragment(planner, id, select, &unsorted.needs)?,
+        Err(why) if !query.locks() => return Err(why),
+        Ok(_) | Err(_) => {
+            let own = planner.piece(span.clone());
+            (
+                Fragment::new(own, unsorted.site, query.outputs.len(), Strategy::Pushed),
+                Default::default(),
+            )
+        }
     };
-    let fragment = planner.add_fragment(
-        Fragment::new(own, unsorted.site, columns, Strategy::Pushed),
-        &unsorted.needs,
-    )?;
+    let work = if query.locks() { Work::Locks } else { Work::Reads };
+    let fragment = planner.add_fragment(own.doing(work), &unsorted.needs)?;
     let rows = match select.distinct_clause().first() {
         Some(Node::None) if unsorted.site == Site::Split => {
             sql!["(", select_from("DISTINCT *", fragment), ")"]
@@ -69,13 +89,13 @@ fn is_collated(planner: &Planner<'_, '_>, id: QueryId) -> bool {
         || query.arms.iter().any(|arm| is_collated(planner, *arm))
 }
 
-/// The fragment of a query that is split but for its last clauses, the number of its columns, and what the final query has
-/// before and behind its own.
+/// The fragment of a query that is split but for its last clauses, and what the final query has before and behind its columns.
 fn sorted_fragment<'a>(
     planner: &mut Planner<'_, 'a>,
     id: QueryId,
     select: &'a SelectStmt,
-) -> Result<(Sql, usize, [Sql; 2])> {
+    needs: &Needs,
+) -> Result<(Fragment, [Sql; 2])> {
     let (span, clauses) = (planner.span(id)?, planner.clauses(id)?);
     let outputs = planner.model[id].outputs.iter();
     let mut columns = Columns {
@@ -96,34 +116,82 @@ fn sorted_fragment<'a>(
         true => clauses.get("select")?.content.end,
         false => end,
     };
-    let mut fragment = sql![
-        planner.piece(span.start..targets),
-        columns.further,
-        " ",
-        planner.piece(targets..end)
-    ];
-    let [of_fragment, of_final] = limits(planner, select)?;
-    let locks = !select.locking_clause().is_empty();
-    if !order.is_empty() && (of_fragment != Sql::default() || !distinct.is_empty() || locks) {
-        fragment.push(sql![" ORDER ", planner.piece(clauses.get("order")?.content.clone())]);
-    }
-    if locks {
-        require(
-            of_final == Sql::default(),
-            "the statement sorts, limits and locks rows of several cells",
-        )
-        .map_err(|refusal| refusal.hint("Leave out ORDER BY, or read the keys first and then lock these."))?;
-        fragment.push(planner.piece(clauses.get("for")?.before..span.end));
-    }
+    let ([of_fragment, mut of_final], locks) = (limits(planner, select)?, planner.model[id].locks());
+    let is_limited = of_fragment != Sql::default();
+    let needs_order = !order.is_empty() && (is_limited || !distinct.is_empty() || locks);
+    let sorted = Sorted {
+        targets: span.start..targets,
+        further: columns.further,
+        columns: columns.ids.len(),
+        rows: targets..end,
+        order: needs_order
+            .then(|| clauses.get("order"))
+            .transpose()?
+            .map(|it| it.content.clone()),
+        lock: locks
+            .then(|| clauses.get("for"))
+            .transpose()?
+            .map(|it| it.content.clone()),
+    };
     let listed = |word: &str, all: &[String], end: &str| match all {
         [] => String::new(),
         all => format!("{word}{}{end}", all.join(", ")),
     };
-    let around = [
-        listed("DISTINCT ON (", &distinct, ") ").into(),
-        sql![listed(" ORDER BY ", &order, ""), of_final],
-    ];
-    Ok((sql![fragment, of_fragment], columns.ids.len(), around))
+    let order = listed(" ORDER BY ", &order, "");
+    let fragment = if locks && is_limited {
+        // It has no row too many.
+        if matches!(select.limit_offset(), Node::None) {
+            of_final = Sql::default();
+        }
+        candidates::lock_first(planner, id, &sorted, needs, [order.clone().into(), of_fragment])?
+    } else {
+        let own = sql![sorted.sql(planner, ""), sorted.lock(planner), of_fragment];
+        Fragment::new(own, Site::Split, sorted.columns, Strategy::Pushed)
+    };
+    Ok((
+        fragment,
+        [listed("DISTINCT ON (", &distinct, ") ").into(), sql![order, of_final]],
+    ))
+}
+
+impl Sorted {
+    /// The query without its limit and its lock. `more` are further columns.
+    fn sql(&self, planner: &Planner<'_, '_>, more: &str) -> Sql {
+        self.around(planner, more, planner.piece(self.rows.clone()))
+    }
+
+    /// The same with a further condition, which hides the strays too.
+    fn restricted(&self, planner: &mut Planner<'_, '_>, id: QueryId, more: &str, test: Sql) -> Result<Sql> {
+        let rows = match planner.clauses(id)?.get("where") {
+            Ok(clause) => {
+                let (from, own) = (self.rows.start..clause.before, clause.content.clone());
+                sql![planner.piece(from), " WHERE (", planner.piece(own), ") AND ", test]
+            }
+            Err(_) => {
+                planner.edits.undo(&planner.behind_from(id)?);
+                sql![planner.piece(self.rows.clone()), " WHERE ", test]
+            }
+        };
+        Ok(self.around(planner, more, rows))
+    }
+
+    fn around(&self, planner: &Planner<'_, '_>, more: &str, rows: Sql) -> Sql {
+        let order = self.order.clone().map(|by| sql![" ORDER ", planner.piece(by)]);
+        let targets = planner.piece(self.targets.clone());
+        sql![
+            targets,
+            self.further.clone(),
+            more,
+            " ",
+            rows,
+            order.unwrap_or_default()
+        ]
+    }
+
+    fn lock(&self, planner: &Planner<'_, '_>) -> Sql {
+        let clause = self.lock.clone().map(|how| sql![" FOR", planner.piece(how)]);
+        clause.unwrap_or_default()
+    }
 }
 
 /// The column of the fragment that has an entry of `ORDER BY` or `DISTINCT ON`.

@@ -40,7 +40,7 @@ pub(super) const RELATIONS: [Definition; 21] = [
     ("loose", Stored::Main, "z"),
     ("scratch", Stored::Temporary, "z"),
     ("notes", Stored::Tenant, "*note body"),
-    ("pg_class", Stored::Catalog, "oid relname"),
+    ("pg_class", Stored::Catalog, "oid relname reltuples"),
     ("v", Stored::View("SELECT k, n FROM a WHERE n IS NOT NULL;"), "k n"),
     (
         "totals",

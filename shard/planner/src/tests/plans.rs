@@ -68,7 +68,9 @@ fn complete_plan(database: &Database, sql: &str, options: Options) -> Result<Pla
     let form = json!({"number": 20, "is_domain": false, "name": name, "element": name, "is_plain": name == "bigint", "is_pseudo": name == "record"});
     for at in 0..plan.fragments.len() {
         let forms = json!(vec![&form; plan.fragments[at].columns]).to_string();
-        plan.hear(Form::all(forms.as_bytes()).unwrap())?;
+        if plan.fragments[at].columns > 0 {
+            plan.hear(Form::all(forms.as_bytes()).unwrap())?;
+        }
     }
     plan.finish(&tables);
     Ok(plan)

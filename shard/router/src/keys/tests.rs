@@ -14,6 +14,7 @@ fn read(key_type: KeyType, origin: Origin, (of_type, format): (u32, u8), value: 
             key_type,
             value: Value::Parameter(0),
             origin,
+            counts_null: false,
         }],
         ..Route::default()
     };

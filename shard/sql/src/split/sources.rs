@@ -5,8 +5,8 @@ use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
 use super::ids::Column;
-use super::{RowSource, Split};
-use crate::inserted::{bare_column, key_position, listed, unnested};
+use super::{Child, RowSource, Split};
+use crate::inserted::{bare_column, inserted_keys, key_position, listed, unnested};
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{function_name, has_limit, is_star, nodes, relation_sql};
@@ -27,18 +27,25 @@ impl Router<'_> {
         let Resolved::Sharded(table, _) = self.tables.meaning(relation) else {
             return None;
         };
+        let (key, loose) = (self.tables.key_column(relation, table), self.tables.loose_key(relation));
         let (position, source) = match (insert, statement) {
-            (Some(insert), _) => (key_position(insert, table), self.source(insert, table)?),
+            (Some(insert), _) => (key_position(insert, table, self.tables), self.source(insert, table)?),
             // Each cell would draw another key for a row.
             (None, Node::CopyStmt(copy)) if copy.options().iter().all(|option| option.defname() != Some("default")) => {
-                let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(&table.key));
+                let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(key));
                 (copy.attlist().is_empty() || names_key).then_some((None, RowSource::Copy))?
             }
             (None, _) => return None,
         };
         self.reads_nothing(statement).then(|| Split {
             table: relation_sql(relation),
-            key: quoted(&table.key),
+            key: quoted(key),
+            is_nullable: loose.is_some_and(|key| key.is_nullable),
+            child: loose.and_then(|key| key.parent_shard.clone()).map(|function| Child {
+                function,
+                keys: (insert.and_then(|insert| inserted_keys(insert, table, self.tables, self.values)))
+                    .unwrap_or_default(),
+            }),
             key_type: table.key_type,
             numbered: insert.map_or_else(Vec::new, |insert| {
                 let all = self
@@ -53,7 +60,12 @@ impl Router<'_> {
     }
 
     fn source(&self, insert: &InsertStmt, table: &Sharded) -> Option<RowSource> {
-        let position = key_position(insert, table);
+        let position = key_position(insert, table, self.tables);
+        let is_nullable = (self.tables.loose_key(insert.relation()?)).is_some_and(|key| key.is_nullable);
+        let has_keys = match table.is_child() {
+            true => inserted_keys(insert, table, self.tables, self.values).is_some(),
+            false => self.route.obstacle.is_none(),
+        };
         let Node::SelectStmt(select) = insert.select_stmt() else {
             return Some(RowSource::Values(vec![None]));
         };
@@ -68,10 +80,10 @@ impl Router<'_> {
                 .target_list()
                 .iter()
                 .all(|target| bare_column(target.val()).is_some());
-            let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(list.rows);
+            let is_plain = are_bare && has_keys && has_only_rows(list.rows);
             return is_plain.then(|| RowSource::Listed(quoted(list.name)));
         } else if rows.is_empty() {
-            let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
+            let has_keys = has_keys && select.target_list().len() == 1;
             return unnested(select, position?)
                 .filter(|_| has_keys)
                 .map(|_| RowSource::Arrays);
@@ -79,7 +91,8 @@ impl Router<'_> {
         let key = |row: Node<'_>| {
             let items = row.as_node_list().filter(|items| !items.iter().any(is_star))?;
             let item = position.and_then(|at| items.get(at));
-            Some(item.and_then(|value| self.values.key(value, table.key_type, Origin::Inserted)))
+            let key = item.and_then(|value| self.values.key(value, table.key_type, Origin::Inserted));
+            Some(key.map(|key| key.or_null(is_nullable)))
         };
         let keys = rows.iter().map(key).collect::<Option<_>>();
         keys.filter(|_| has_only_rows(select)).map(RowSource::Values)

@@ -6,7 +6,7 @@ use proptest::test_runner::RngSeed;
 use synapse_shard_map::{Key, ShardSet};
 use synapse_wal_pgoutput::Value;
 
-use super::{Changes, KeyType, Layout, Rows, Step, write_line};
+use super::{Changes, KeyType, Layout, Place, Rows, Step, write_line};
 
 /// An id, a shard key, a value that is unique, and a large value.
 type Row = [u8; 4];
@@ -64,6 +64,7 @@ impl Table {
                     }
                     None => assert!(!must_exist),
                 },
+                Step::DeleteEqual(_) => panic!("the table has a key"),
             }
         }
     }
@@ -101,6 +102,7 @@ proptest! {
             columns: Vec::new(),
             key: (0..key).collect(),
             shard_key: Some((1, KeyType::Integer)),
+            depth: 0,
         };
         let mut source = Table { key, rows: BTreeMap::new() };
         let (mut target, mut changes) = (source.clone(), Changes::new(shards()));
@@ -112,11 +114,62 @@ proptest! {
                 send(&mut changes, &layout, old, new, large);
             }
             if cut == 0 {
-                target.apply(changes.take());
+                target.apply(changes.take(Place::BetweenTransactions));
                 prop_assert!(target.rows.values().eq(source.rows.values().filter(|row| moves(row))));
             }
         }
     }
+}
+
+/// A table without a key, whose only column decides the shard.
+fn log(name: &str, depth: usize) -> Layout {
+    Layout {
+        name: name.to_owned(),
+        columns: Vec::new(),
+        key: Vec::new(),
+        shard_key: Some((0, KeyType::Integer)),
+        depth,
+    }
+}
+
+fn steps(rows: Option<Rows>) -> Vec<String> {
+    let spelt = |(table, step)| match step {
+        Step::Insert(text) => format!("{table} + {}", str::from_utf8(&text).unwrap().lines().count()),
+        Step::DeleteEqual(rows) => format!("{table} - {}", rows.len()),
+        Step::Delete(_) | Step::Update { .. } => panic!("the table has no key"),
+    };
+    rows.into_iter().flat_map(|rows| rows.steps).map(spelt).collect()
+}
+
+#[test]
+fn equal_rows_are_counted_and_those_of_other_shards_left_out() {
+    let (mut changes, table) = (Changes::new(shards()), log("t", 0));
+    let [own, other] = [b"1", b"2"].map(|key| [Value::Text(key)]);
+    let (own, other) = (Some(&own[..]), Some(&other[..]));
+    for (old, new) in [
+        (own, None),
+        (None, own),
+        (None, own),
+        (None, own),
+        (own, None),
+        (None, other),
+        (other, None),
+    ] {
+        changes.push(&table, old, new).unwrap();
+    }
+    assert_eq!(steps(changes.take(Place::WithinTransaction)), ["t - 1", "t + 2"]);
+}
+
+#[test]
+fn children_wait_for_the_end_of_their_transaction_and_come_after_their_parents() {
+    let (mut changes, row) = (Changes::new(shards()), [Value::Text(b"1")]);
+    for (name, depth) in [("a", 2), ("b", 1), ("c", 0)] {
+        changes.push(&log(name, depth), None, Some(&row)).unwrap();
+    }
+    assert_eq!(steps(changes.take(Place::WithinTransaction)), ["c + 1"]);
+    assert_eq!(steps(changes.take(Place::WithinTransaction)), [""; 0]);
+    assert_eq!(steps(changes.take(Place::BetweenTransactions)), ["b + 1", "a + 1"]);
+    assert_eq!(changes.bytes(Place::BetweenTransactions), 0);
 }
 
 #[test]

@@ -1,0 +1,71 @@
+//! An `INSERT … VALUES` that the endpoint cannot divide by its text. Its rows are computed as those of a query.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
+use synapse_shard_sql::tree::inserted_position;
+
+use crate::facts::{RelationFacts, Storage};
+use crate::model::STATEMENT;
+use crate::planner::Planner;
+use crate::refusal::{Refusal, Result};
+use crate::shape::Shape;
+
+/// `None` for the rows of any other query.
+fn rows_of(insert: &InsertStmt) -> Option<Vec<Vec<Node<'_>>>> {
+    let lists = <&SelectStmt>::try_from(insert.select_stmt()).ok()?.values_lists();
+    let rows = lists.iter().filter_map(|row| row.as_node_list().map(Vec::from_iter));
+    Some(Vec::from_iter(rows)).filter(|rows| !rows.is_empty())
+}
+
+/// Whether the statement is an `INSERT … VALUES` whose final query is left to find its cell.
+pub(crate) fn is_of_one_cell(planner: &Planner<'_, '_>, table: &RelationFacts) -> bool {
+    let (Node::InsertStmt(insert), Storage::Sharded { key, .. }) = (planner.model[STATEMENT].node, &table.storage)
+    else {
+        return false;
+    };
+    let Some(rows) = rows_of(insert) else {
+        return matches!(insert.select_stmt(), Node::None) && !planner.settings.divides_values;
+    };
+    let position = inserted_position(insert, key, table.columns.iter().position(|it| it.name == *key));
+    let plain = |row: &Vec<Node<'_>>| {
+        let value = *row.get(position?)?;
+        let bare = if let Node::TypeCast(cast) = value {
+            cast.arg()
+        } else {
+            value
+        };
+        matches!(bare, Node::A_Const(_) | Node::ParamRef(_)).then(|| Shape::of(value).text)
+    };
+    let first = plain(&rows[0]);
+    let has_one_key = first.is_some() && rows.iter().all(|row| plain(row) == first);
+    let has_default = rows
+        .iter()
+        .flatten()
+        .any(|value| matches!(value, Node::SetToDefault(_)));
+    !planner.settings.divides_values && (has_one_key || has_default)
+}
+
+/// Outside of its `INSERT` a literal would be a text. The server has accepted each value for its column.
+pub(super) fn give_types(planner: &mut Planner<'_, '_>, insert: &InsertStmt, table: &RelationFacts) -> Result<()> {
+    let column_at = |at: usize| match insert.cols().iter().nth(at) {
+        None => table.columns.get(at),
+        Some(Node::ResTarget(target)) if target.indirection().is_empty() => {
+            table.columns.iter().find(|it| target.name() == Some(&it.name))
+        }
+        Some(_) => None,
+    };
+    for (at, value) in rows_of(insert)
+        .into_iter()
+        .flatten()
+        .flat_map(|row| row.into_iter().enumerate())
+    {
+        let column = column_at(at).filter(|_| !matches!(value, Node::SetToDefault(_)));
+        let column = column.ok_or_else(|| {
+            Refusal::new("the INSERT needs several cells, and has DEFAULT or a field among its values")
+                .hint("Leave that column out.")
+        })?;
+        let span = planner.text.expression(value)?;
+        planner.edits.wrap(span, " CAST(", format!(" AS {}) ", column.of_type));
+    }
+    Ok(())
+}
