@@ -147,6 +147,11 @@ applications: programs ## Eight real applications answer as on one server while 
 	@.ci/prerequisites test
 	@python3 -B bin/tests/unmodified/run.py target/release/synapsectl $(APPLICATIONS)
 
+.PHONY: sharded-applications
+sharded-applications: programs ## Compares four ORMs and six applications on two cells with one server (Debian, as root; APPLICATIONS=gitea)
+	@.ci/prerequisites test
+	@python3 -B bin/tests/unmodified/sharded.py target/release/synapsectl $(APPLICATIONS)
+
 regress: programs ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
 	@.ci/prerequisites test
 	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \

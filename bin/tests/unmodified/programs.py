@@ -18,7 +18,7 @@ CLIENTS = Path(__file__).with_name("clients")
 TIMEOUT_S = 600
 MATRIX_PORT, GITEA_PORT = 8531, 8532
 PYTHON = ["matrix-synapse==1.163.2", "psycopg2-binary==2.9.13", "procrastinate==3.10.0", "pgvector==0.5.1",
-          "psycopg[binary]==3.3.10", "django==5.2.20"]
+          "psycopg[binary]==3.3.10", "django==5.2.20", "sqlalchemy==2.1.10"]
 Step = Callable[[str], str]
 
 
@@ -31,10 +31,10 @@ class Database(NamedTuple):
 Application = Callable[[Database, Path, Path], AbstractContextManager[Step]]
 
 
-def call(*command: object, **options: Any) -> str:
+def call(*command: object, codes: tuple[int, ...] = (0,), **options: Any) -> str:
     words = [str(word) for word in command]
-    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, **options)
-    if done.returncode:
+    done = subprocess.run(words, capture_output=True, text=True, check=False, **{"input": "", **options})
+    if done.returncode not in codes or done.returncode and not done.stdout:
         raise OSError(f"failed: {' '.join(words)}\n{done.stdout}{done.stderr}")
     return str(done.stdout)
 
@@ -52,14 +52,15 @@ def until(what: str, attempt: Callable[[], object], process: subprocess.Popen[st
 
 
 def fetch(home: Path) -> None:
-    if (home / "fetched").exists():
+    mark, recipe = home / "fetched", Path(__file__).read_text()
+    if mark.exists() and mark.read_text() == recipe:
         return
     call(sys.executable, "-m", "venv", home / "python")
     call(home / "python/bin/pip", "install", "--no-compile", *PYTHON)
-    call("npm", "install", "--prefix", home, "typeorm@1.1.4", "pg@8.23.1")
+    call("npm", "install", "--prefix", home, "typeorm@1.1.4", "pg@8.23.1", "pg-boss@10.3.3")
     call("micromamba", "create", "-y", "-p", home / "gitea", "-c", "conda-forge", "gitea=1.25.5")
     call("apt-get", "install", "-y", "--no-install-recommends", "ruby-activerecord", "ruby-pg", "libpostgresql-jdbc-java")
-    (home / "fetched").touch()
+    mark.write_text(recipe)
 
 
 @contextmanager
