@@ -42,7 +42,7 @@ pub enum ScriptNeed {
 pub struct ScriptStep {
     /// Its text.
     pub sql: String,
-    /// How many characters stand before it in the client's text, if it stands there.
+    /// Its offset in the client's text, in characters. `None` for a statement that the endpoint has written.
     pub start: Option<usize>,
     /// The command tag that the client gets.
     pub tag: StepTag,

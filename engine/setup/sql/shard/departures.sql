@@ -364,7 +364,7 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- Version 0.2.0 has refused a new key by the same trigger. Making it anew would lock the table.
+-- In 0.2.0 this trigger refused updates of a shard key. It is changed in place: recreating it would lock the table.
 DO $$ BEGIN
     PERFORM synapse.create_at_commit('end_changed_keys');
     WITH changed AS (
