@@ -43,6 +43,8 @@ pub(crate) struct NodePools {
     /// [`Report::defaults`].
     defaults: Mutex<Vec<(String, String)>>,
     closing: AtomicBool,
+    /// The gate of a new writer is closing too, until that takes clients.
+    has_opened: AtomicBool,
     shut: AtomicBool,
     /// For tasks that wait. Sessions read the flag.
     pub(crate) gone: CancellationToken,
@@ -67,6 +69,7 @@ impl NodePools {
             reserves: AtomicBool::new(false),
             defaults: Mutex::new(report.defaults.0.clone()),
             closing: AtomicBool::new(gate.closing),
+            has_opened: AtomicBool::new(!gate.closing),
             shut: AtomicBool::new(false),
             gone: CancellationToken::new(),
             pools: Mutex::default(),
@@ -76,6 +79,11 @@ impl NodePools {
     /// No transaction begins behind it.
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Relaxed)
+    }
+
+    /// Its node waits for the transactions behind it.
+    pub(crate) fn drains(&self) -> bool {
+        self.is_closing() && self.has_opened.load(Relaxed)
     }
 
     /// Nobody waits for an answer from behind it.
@@ -88,6 +96,7 @@ impl NodePools {
         let gate = gate.filter(|gate| gate.id == self.gate.id);
         let closing = gate.is_none_or(|gate| gate.closing);
         let changed = self.closing.swap(closing, Relaxed) != closing;
+        self.has_opened.fetch_or(!closing, Relaxed);
         if closing {
             self.close_pools(|_| true);
         }

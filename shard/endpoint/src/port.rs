@@ -185,7 +185,7 @@ impl Host for Services {
         let hands_over = async {
             sleep(HANDOVER_MAX).await;
             self.endpoint
-                .watch(|cells| cells.of(cell).gates_of_writers().find(|gate| gate.is_closing()))
+                .watch(|cells| cells.of(cell).gates_of_writers().find(|gate| gate.drains()))
                 .await;
         };
         tokio::select! {

@@ -85,7 +85,18 @@ async fn the_loss_of_a_cell_stops_only_what_needs_it() {
     cluster.writer_of(&MAIN).await;
     goes_on(&cluster, "n1", 2).await;
     wait(&cluster, "n1", &NEED_B).await;
-    cluster.client("n1").await.value("VACUUM ANALYZE t").await;
+    let mut client = cluster.client("n1").await;
+    client.value("VACUUM ANALYZE t").await;
+
+    // A transaction waits for the next writer of `b`. A repeat would draw another number.
+    client
+        .run("Q BEGIN|Q INSERT INTO t VALUES (-nextval('ids')) RETURNING id")
+        .await;
+    client.send("Q SELECT id FROM accounts WHERE id = 1|Q COMMIT").await;
+    for node in B {
+        cluster.start_again(node, What::Engine).await;
+    }
+    assert_eq!(client.read("ZZ").await, "T (1) SELECT 1 ZT COMMIT ZI");
 }
 
 /// New clients of both ports do all that needs no other cell than that of this account.
