@@ -18,6 +18,7 @@ mod claims;
 mod clients;
 mod counts;
 mod database;
+mod departures;
 mod failover;
 mod faults;
 mod ids;

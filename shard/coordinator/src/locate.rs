@@ -24,7 +24,6 @@ use crate::decide::{Held, values_of};
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::changes_session;
 use crate::one_cell;
-use crate::others::{AWAIT_PARTS, kept};
 use crate::routing::Stage;
 pub use guesses::Guesses;
 use wanted::{Seen, Wanted};
@@ -213,9 +212,6 @@ impl Locating {
             self.give_up(turn);
             return Ok(());
         }
-        if self.usage == Usage::TakesOwn && !turn.cell().is_main() {
-            turn.binding.run_bound(&kept(AWAIT_PARTS, &[]));
-        }
         turn.binding.ask_bound(&self.wanted.lookup());
         turn.binding.end_own_transaction();
         (self.step, self.lookups) = (Step::LookingUp(None), self.lookups + 1);
@@ -270,20 +266,15 @@ fn searched(turn: &mut Turn<'_>, mut answers: Vec<Rows>) {
         return;
     };
     if let Step::Searching(seen) = std::mem::replace(&mut locating.step, Step::Going) {
-        // A missing row is one that a statement of its own snapshot would have missed too.
-        let may_lack = locating.usage == Usage::TakesOwn && seen.is_read_committed;
-        let (wanted, own) = (locating.wanted.count(), seen.rows.clone());
         answers.push(seen.rows);
-        let place = place_of(&answers, wanted).filter(|place| place.count == wanted || may_lack);
+        let place = place_of(&answers, locating.wanted.count());
         if let Some(guesses) = &turn.state.guesses {
             locating.wanted.note(guesses, place);
         }
         locating.place = place.unwrap_or(locating.place);
         match place {
-            Some(place) if place == own.place() && own.are_here(place.count) => locating.step = Step::Found(seen.since),
             Some(place) if matches!(turn.state.find(needs_of(place)), Found::Several(..)) => locating.give_up(turn),
-            Some(place) if place.count == wanted => locating.dare(turn),
-            Some(_) => {}
+            Some(_) => locating.dare(turn),
             None => locating.give_up(turn),
         }
     }

@@ -15,8 +15,7 @@ use crate::multi_cell::snapshots::{believe_map, serving};
 use crate::port::{Cells, Connection, Host, Node};
 
 /// After this a cell lacks no commit that another one shows already.
-pub(crate) const AWAIT_PARTS: &str =
-    "SELECT synapse.await_all_parts() WHERE EXISTS (SELECT FROM pg_catalog.pg_prepared_xact())";
+const AWAIT_PARTS: &str = "SELECT synapse.await_all_parts() WHERE EXISTS (SELECT FROM pg_catalog.pg_prepared_xact())";
 /// No search for deadlocks sees a lent connection, so it waits for no schema change.
 const LENT: [&str; 3] = [
     "BEGIN ISOLATION LEVEL READ COMMITTED",

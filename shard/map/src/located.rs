@@ -37,22 +37,16 @@ impl Rows {
     }
 }
 
-/// The place of `wanted` values by the answers of all cells. `None` if a value has no row, and a shard was in none of the answers,
-/// or in two.
+/// The place of `wanted` values by the answers of some cells, if each has a row. No answers prove that one has none: its row can
+/// go from a cell that is asked later to one that was asked before.
 #[must_use]
 pub fn place_of(answers: &[Rows], wanted: usize) -> Option<Place> {
-    let (mut found, mut searched, mut is_twice) = (Vec::new(), ShardSet::EMPTY, false);
-    for answer in answers {
-        found.extend(answer.found.iter().filter(|shard| answer.serves.contains(**shard)));
-        is_twice |= searched & answer.serves != ShardSet::EMPTY;
-        searched = searched | answer.serves;
-    }
-    let place = Rows {
-        found,
-        serves: searched,
-    }
-    .place();
-    (place.count == wanted || place.count < wanted && searched == ShardSet::ALL && !is_twice).then_some(place)
+    let served = |answer: &Rows| Vec::from_iter(answer.found.iter().copied().filter(|it| answer.serves.contains(*it)));
+    let found = Vec::from_iter(answers.iter().flat_map(served));
+    (found.len() == wanted).then(|| Place {
+        shards: found.into_iter().collect(),
+        count: wanted,
+    })
 }
 
 #[cfg(test)]
@@ -67,13 +61,12 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_counts_for_nothing_and_only_all_shards_prove_that_a_row_is_missing() {
+    fn a_copy_counts_for_nothing_and_no_answer_proves_that_a_row_is_missing() {
         let count = |answers: &[Rows], wanted| place_of(answers, wanted).map(|place| place.count);
         assert_eq!(count(&[rows(&[200], 0..100), rows(&[200], 100..=255)], 1), Some(1));
-        assert_eq!(count(&[rows(&[200], 0..100), rows(&[], 100..=255)], 1), Some(0));
+        assert_eq!(count(&[rows(&[200], 0..100), rows(&[], 100..=255)], 1), None);
         assert_eq!(count(&[rows(&[5], 0..100), rows(&[], 101..=255)], 1), Some(1));
         assert_eq!(count(&[rows(&[5], 0..100), rows(&[], 101..=255)], 2), None);
-        assert_eq!(count(&[rows(&[5], 0..100), rows(&[], 99..=255)], 2), None);
         assert_eq!(count(&[rows(&[5], 0..100), rows(&[200], 100..=255)], 1), None);
         assert!(!rows(&[200], 0..100).are_here(1) && !rows(&[200], 0..100).are_here(0));
     }

@@ -61,10 +61,8 @@ pub struct Sought {
 /// What a statement does with the rows that it names. A later one asks more of their lookup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Usage {
-    /// It writes or locks the very rows that have the values. On one server too it misses a row that is deleted while it runs.
+    /// It writes or locks them. On one server too it misses a row that is deleted while it runs.
     #[default]
-    TakesOwn,
-    /// It writes or locks rows that may be there although their lookup finds nothing.
     Takes,
     /// It only reads some, and has to show them as of its snapshot.
     Reads,
@@ -99,7 +97,6 @@ impl Seeking {
 
     pub(crate) fn add(&mut self, locator: &Locator, keys: Vec<Key>, is_taken: bool) {
         self.usage = self.usage.max(match locator.by {
-            By::UniqueKey(..) if is_taken => Usage::TakesOwn,
             By::UniqueKey(..) | By::ForeignKey(..) if !is_taken => Usage::Reads,
             By::UniqueKey(..) | By::ForeignKey(..) | By::Policy => Usage::Takes,
         });

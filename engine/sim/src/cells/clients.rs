@@ -9,7 +9,7 @@ use super::database::{ATTEMPTS_MAX, CELLS_MAX, Commit, Ddl, KEYS, Role, Set, Wri
 use super::server::{Mode, Object, Session};
 use super::transaction::Transaction;
 use super::world::{Workload, World};
-use super::{Law, Mutant};
+use super::{Law, Mutant, departures};
 use crate::tasks::Owner;
 
 /// Each has one client.
@@ -53,6 +53,11 @@ async fn work(world: &Rc<World>) -> Option<()> {
                 transaction.update(key()).await?;
             }
         }
+        1..4 | 10 if world.runs(Workload::Departures) => {
+            departures::update_by_id(world, &mut transaction, Some(key())).await?
+        }
+        5 | 9 if world.runs(Workload::Departures) => departures::update_by_id(world, &mut transaction, None).await?,
+        8 if world.runs(Workload::Departures) => departures::update_in_all_cells(world, &mut transaction).await?,
         6.. if world.runs(Workload::Claims) => {
             transaction.claim(key()).await?;
             if world.choose(3) == 0 {

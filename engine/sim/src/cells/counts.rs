@@ -54,6 +54,12 @@ pub enum Event {
     /// A search has found its value in another cell.
     #[error("values that another cell had")]
     Duplicate,
+    /// A row has got another shard key.
+    #[error("new shard keys")]
+    Departed,
+    /// No answer to a lookup had that row, or two had.
+    #[error("lookups that missed their row")]
+    LookupMissed,
     /// A term has ended.
     #[error("failovers")]
     Failover,

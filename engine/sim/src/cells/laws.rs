@@ -57,6 +57,12 @@ pub enum Law {
     /// Checked in the end.
     #[error("a value of a unique key has one row")]
     OneRowForValue,
+    /// Checked in the end.
+    #[error("a row that changes its shard key has one")]
+    OneKeyForRow,
+    /// Checked by each such statement.
+    #[error("a write without a shard key finds a row that changes its key")]
+    WriteFindsRow,
     /// Checked while a node of each cell stays away.
     #[error("a majority of each cell ends all parts, and writes all shards")]
     MajorityGoesOn,

@@ -34,6 +34,8 @@ pub(super) enum Object {
     Committing,
     /// A row of `synapse.claimed`.
     Claim(u64),
+    /// A row that leaves holds those of its shard and of none alone. A write without a shard key shares one.
+    Departures(Option<Shard>),
     /// An application's own.
     Advisory,
 }

@@ -150,6 +150,15 @@ pub enum Mutant {
     /// It ends when it has asked the cells, whichever shards these have served.
     MovedShardUnsearched,
 
+    /// A row that no cell shows to a lookup counts as missing.
+    MissingRowBelieved,
+    /// A statement runs where its lookup has seen the row.
+    LookupUnguarded,
+    /// A write by id does not share the lock of departures.
+    LookupWaitsForLeavingRow,
+    /// Nor does a write in all cells.
+    SpreadWaitsForLeavingRow,
+
     /// A cell is marked although it lacks its branch of a decided commit.
     MarkedWithoutPart,
     /// A writer waits until as many prepared branches have ended, whichever these are.

@@ -56,7 +56,14 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Rejected,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
-    let rare = [Event::Duplicate, Event::Late, Event::VoidCarrier, Event::Deadlock];
+    let rare = [
+        Event::Duplicate,
+        Event::Departed,
+        Event::LookupMissed,
+        Event::Late,
+        Event::VoidCarrier,
+        Event::Deadlock,
+    ];
     assert!(rare.iter().all(|it| all.of(*it) > SEEDS / 50), "{all}");
     assert!(!all.starves_reads(), "{all}");
 }
@@ -175,6 +182,17 @@ fn each_promise_in_a_search_for_unique_values_is_needed() {
         (Mutant::SearchedBeforeClaim, Law::OneRowForValue),
         (Mutant::ClaimNotAwaited, Law::OneRowForValue),
         (Mutant::MovedShardUnsearched, Law::OneRowForValue),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_lookup_and_a_departure_is_needed() {
+    find_each(&[
+        (Mutant::MissingRowBelieved, Law::WriteFindsRow),
+        (Mutant::LookupUnguarded, Law::WriteFindsRow),
+        (Mutant::LookupWaitsForLeavingRow, Law::WriteFindsRow),
+        (Mutant::SpreadWaitsForLeavingRow, Law::WriteFindsRow),
+        (Mutant::SecondPhaseEarly, Law::OneKeyForRow),
     ]);
 }
 

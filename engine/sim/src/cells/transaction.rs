@@ -25,6 +25,8 @@ pub(super) struct Transaction {
     promised: [Set; REFERENCE + 1],
     /// The value of the unique key that its rows get.
     claimed: Option<u64>,
+    /// The old and the new key of the row that departs.
+    pub(super) journey: Option<[usize; 2]>,
 }
 
 impl Transaction {
@@ -38,6 +40,7 @@ impl Transaction {
             branches: Vec::new(),
             promised: *world.promised.borrow(),
             claimed: None,
+            journey: None,
         }
     }
 
@@ -53,6 +56,11 @@ impl Transaction {
 
     pub(super) async fn update(&mut self, key: usize) -> Option<()> {
         let cell = self.enter(key).await?;
+        self.update_in(cell, key).await
+    }
+
+    /// It has entered the row's shard in this cell.
+    pub(super) async fn update_in(&mut self, cell: usize, key: usize) -> Option<()> {
         self.lock(cell, Object::Row(key), Mode::Exclusive).await?;
         let seen = self.snapshot(cell)?;
         self.check_promises(cell, key, &seen);
@@ -136,6 +144,11 @@ impl Transaction {
         if let Some(value) = self.claimed {
             *world.claimants.borrow_mut().entry(value).or_default() |= bit(id);
         }
+        if let Some([old, new]) = self.journey {
+            let mut journeys = world.journeys.borrow_mut();
+            journeys.departures[old] |= bit(id);
+            journeys.arrivals[new] |= bit(id);
+        }
         world.attempts.borrow_mut().push(Attempt {
             writes,
             part,
@@ -160,6 +173,12 @@ impl Transaction {
         Some(())
     }
 
+    /// Whether all its connections are to present writers.
+    pub(super) fn is_present(&self) -> bool {
+        let is_alive = |it: &Connection| it.session.as_ref().is_some_and(|session| session.is_alive());
+        self.branches.iter().all(|it| it.term.is_present() && is_alive(it))
+    }
+
     fn all_cells(&self) -> std::ops::Range<usize> {
         0..self.world.cells.len() - usize::from(self.world.has(Mutant::OutboxLeft) && self.world.strikes(10))
     }
@@ -171,7 +190,7 @@ impl Transaction {
         self.branches.iter_mut().find(|it| it.number == cell)
     }
 
-    fn snapshot(&mut self, cell: usize) -> Option<Rc<Database>> {
+    pub(super) fn snapshot(&mut self, cell: usize) -> Option<Rc<Database>> {
         Some(self.join(cell)?.term.newest())
     }
 
@@ -182,7 +201,7 @@ impl Transaction {
     }
 
     /// Returns the cell in which it may write a row. Now and then its map is stale.
-    async fn enter(&mut self, key: usize) -> Option<usize> {
+    pub(super) async fn enter(&mut self, key: usize) -> Option<usize> {
         let world = Rc::clone(&self.world);
         let serves = |cell: &usize| {
             world.cells[*cell]
@@ -210,7 +229,7 @@ impl Transaction {
     }
 
     /// A statement that takes a lock. It waits until its writer is replaced, or a deadlock is found.
-    async fn lock(&mut self, cell: usize, object: Object, mode: Mode) -> Option<Rc<Session>> {
+    pub(super) async fn lock(&mut self, cell: usize, object: Object, mode: Mode) -> Option<Rc<Session>> {
         let (world, branch) = (Rc::clone(&self.world), self.join(cell)?);
         let (term, session) = (Rc::clone(&branch.term), branch.session.clone()?);
         world.pause(4).await;

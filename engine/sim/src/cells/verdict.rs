@@ -119,6 +119,7 @@ pub(super) fn judge(world: &World) {
     }
     world.require(Law::ReadsAgreeAgain, read::agree_at_rest(world, &last));
     super::claims::judge(world, committed);
+    super::departures::judge(world, committed);
     count(world, &tried, committed);
 }
 

@@ -11,6 +11,7 @@ use synapse_shard_twophase::{Id, Name, Outcome, PreparedBranch};
 
 use super::cell::Cell;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};
+use super::departures::Journeys;
 use super::faults::Aim;
 use super::loans::Drawn;
 use super::server::{Mode, Node, Object, Session};
@@ -38,6 +39,8 @@ pub(super) enum Workload {
     Loans,
     /// Clients want the same values of a unique key.
     Claims,
+    /// A row changes its shard key, while others write it without that.
+    Departures,
 }
 
 /// A commit that an endpoint has begun. Its id is its place among them.
@@ -72,6 +75,7 @@ pub(super) struct World {
     pub(super) drawn: RefCell<Drawn>,
     /// For each value of the unique key: the attempts that have claimed it.
     pub(super) claimants: RefCell<BTreeMap<u64, Set>>,
+    pub(super) journeys: RefCell<Journeys>,
     numbers: Shared<u32>,
     counts: RefCell<Counts>,
     broken: RefCell<BTreeSet<Law>>,
@@ -118,7 +122,11 @@ impl World {
             (OwnPorts, 50),
         ];
         let chosen = shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0);
-        let by_seed = [(seed % 4 == 2, Workload::Loans), (seed % 7 == 5, Workload::Claims)];
+        let by_seed = [
+            (seed % 4 == 2, Workload::Loans),
+            (seed % 7 == 5, Workload::Claims),
+            (seed % 5 == 4, Workload::Departures),
+        ];
         World {
             workloads: chosen.chain(by_seed.iter().filter(|it| it.0).map(|it| it.1)).collect(),
             storm: Storm::new(rng),
@@ -135,6 +143,7 @@ impl World {
             looks: Shared::new(0),
             drawn: RefCell::default(),
             claimants: RefCell::default(),
+            journeys: RefCell::default(),
             numbers: Shared::new(numbers.start),
             counts: RefCell::default(),
             broken: RefCell::default(),

@@ -30,7 +30,6 @@ pub(super) struct Seen {
     pub(super) rows: Rows,
     /// The `xmin` of its snapshot.
     pub(super) since: String,
-    pub(super) is_read_committed: bool,
 }
 
 impl Wanted {
@@ -90,8 +89,7 @@ impl Wanted {
     pub(super) fn lookup(&self) -> Bound {
         let sql = format!(
             "SELECT ARRAY(SELECT shard FROM {}), synapse.served(), \
-             pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.xid, \
-             pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')",
+             pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.xid",
             self.found
         );
         self.bound(&sql, &[])
@@ -122,7 +120,7 @@ impl Wanted {
 
 impl Seen {
     pub(super) fn of(row: &[Option<&str>]) -> Option<Self> {
-        let [Some(shards), Some(serves), Some(since), Some(is_read_committed)] = row else {
+        let [Some(shards), Some(serves), Some(since)] = row else {
             return None;
         };
         let shards = shards.split(['{', ',', '}']).filter(|shard| !shard.is_empty());
@@ -133,7 +131,6 @@ impl Seen {
                 serves: ShardSet::of_bits(serves),
             },
             since: (*since).to_owned(),
-            is_read_committed: *is_read_committed == "t",
         })
     }
 }
