@@ -3,13 +3,13 @@
 //! The client's own statement is only parsed and bound, so it fails and is described as on one server.
 
 pub(crate) mod copy;
+mod fragments;
 pub(crate) mod ids;
 mod keys;
 pub(crate) mod parents;
 pub(crate) mod upserts;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::iter::repeat;
 use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
@@ -20,7 +20,7 @@ use synapse_shard_relay::{
     Arguments, Bound, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
-use synapse_shard_sql::{Ids, InsertRows, Moments, Redirects, Route, RowSource, Split, Upsert, names_last_value};
+use synapse_shard_sql::{Ids, Moments, Route, RowSource, Split, names_last_value};
 
 use crate::checks::Check;
 use crate::claims::OnConflict;
@@ -28,6 +28,7 @@ use crate::coordinator::Task;
 use crate::decide::{Held, values_of};
 use crate::dispatcher::Turn;
 use crate::{checks, claims, distributed, one_cell};
+use fragments::Fragment;
 
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
 const RETURNED_BYTES_MAX: usize = 64 << 20;
@@ -90,20 +91,6 @@ enum LastDraw {
     Key,
     /// Nowhere: one server would have drawn the key after another column.
     Both,
-}
-
-/// The statement with the rows of one cell.
-#[derive(Debug)]
-struct Fragment {
-    shards: ShardSet,
-    sql: Vec<u8>,
-    /// The numbers of its rows in the client's statement.
-    rows: Vec<usize>,
-    returned: Vec<Vec<u8>>,
-    /// How many it has inserted.
-    count: u64,
-    /// How often its row has met one of another cell.
-    meetings: u8,
 }
 
 impl Splitting {
@@ -277,17 +264,8 @@ impl Splitting {
                 .refuse_statement(problem.hint("Return fewer columns, or insert fewer rows at once."));
         }
         self.inserted = self.fragments.iter().map(|fragment| fragment.count).sum();
-        // `ON CONFLICT` and triggers can leave rows out. Nothing says which, so the others of that cell may come too early.
-        let numbered = |fragment: Fragment| {
-            fragment
-                .rows
-                .into_iter()
-                .chain(repeat(usize::MAX))
-                .zip(fragment.returned)
-        };
-        let mut all = Vec::from_iter(std::mem::take(&mut self.fragments).into_iter().flat_map(numbered));
-        all.sort_by_key(|(number, _)| *number);
-        (self.returned, self.step) = (all.into_iter().map(|(_, row)| row).collect(), SplitStep::Answered);
+        self.returned = fragments::returned(std::mem::take(&mut self.fragments));
+        self.step = SplitStep::Answered;
         Ok(())
     }
 
@@ -331,70 +309,6 @@ impl Splitting {
             turn.binding.run_instead(&question.arguments(), Columns::Hidden);
         }
         turn.binding.drain()
-    }
-
-    /// Of two rows with one value, `DO NOTHING` has to keep the first.
-    fn keeps_order(&self) -> bool {
-        upserts::of(self.route()) == Some(Upsert::Skips)
-    }
-
-    /// The cell in use comes first. It also gets the rows without a key, and refuses them.
-    fn divide(&self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
-        let (rows, mut cells) = (self.split().rows(&self.sql), by_cells(turn, self.shards()));
-        cells.resize(cells.len().max(1), ShardSet::EMPTY);
-        let place = |row: usize| {
-            let shard = self.keys[row].0;
-            (shard.and_then(|shard| cells.iter().position(|shards| shards.contains(shard)))).unwrap_or(0)
-        };
-        let all = Vec::from_iter(0..self.keys.len());
-        let of_cell = |at| (Vec::from_iter(all.iter().copied().filter(|row| place(*row) == at)), at);
-        let parts = match self.keeps_order() {
-            true => {
-                Vec::from_iter((all.chunk_by(|a, b| place(*a) == place(*b))).map(|run| (run.to_vec(), place(run[0]))))
-            }
-            false => (0..cells.len()).map(of_cell).collect(),
-        };
-        let fragment =
-            |(numbers, at): (Vec<usize>, usize)| self.fragment(turn, rows.as_ref(), (numbers, cells[at]), at == 0);
-        parts.into_iter().map(fragment).collect()
-    }
-
-    /// The statement with these rows, which have these shards. The first cell takes all rows that no other takes.
-    fn fragment(
-        &self,
-        turn: &Turn<'_>,
-        rows: Option<&InsertRows<'_>>,
-        (numbers, shards): (Vec<usize>, ShardSet),
-        is_first: bool,
-    ) -> Option<Fragment> {
-        let (split, route) = (self.split(), self.route());
-        let sql = match &split.source {
-            RowSource::Values(_) => {
-                let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
-                rows?.only(&keyed, &self.ids)
-            }
-            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy if split.child.is_some() => {
-                let rows = (0..self.keys.len()).filter(|row| numbers.binary_search(row).is_ok() != is_first);
-                split.with_ids(
-                    split.with_parents(&self.sql, &self.parents_of(rows), is_first)?,
-                    &numbers,
-                    &self.ids,
-                )?
-            }
-            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy => {
-                let bits = if is_first { self.shards() - shards } else { shards }.bits();
-                split.with_ids(split.filtered(&self.sql, &bits, is_first)?, &numbers, &self.ids)?
-            }
-        };
-        let allowed = Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults());
-        Some(Fragment {
-            sql: route.redirects.among(allowed).apply(&sql, &route.timed).sql,
-            rows: numbers,
-            returned: Vec::new(),
-            count: 0,
-            meetings: 0,
-            shards,
-        })
     }
 
     /// Lets a fragment go on only in its cell, which checks the route.
