@@ -1,7 +1,7 @@
 -- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
---   how:  call, read, write, implicit, login
---   kind: call, read or write of another name; source, immutable, typed or opaque for a function's text; setting;
---         known for nothing
+--   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate
+--   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
+--         setting; known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -11,12 +11,12 @@ WITH own AS (
 -- The server records no dependency on its own functions, so its stored expressions are searched.
 -- They are printed only for the arguments of set_config (2078), because printing locks their tables.
 expressions (how, relation, tree) AS (
-    SELECT 'write', adrelid, adbin FROM pg_attrdef
-    UNION ALL SELECT 'write', conrelid, conbin FROM pg_constraint WHERE oid >= 16384
-    UNION ALL SELECT 'write', indrelid, indexprs FROM pg_index
-    UNION ALL SELECT 'write', indrelid, indpred FROM pg_index
-    UNION ALL SELECT 'write', partrelid, partexprs FROM pg_partitioned_table
-    UNION ALL SELECT 'write', polrelid, polwithcheck FROM pg_policy
+    SELECT 'store', adrelid, adbin FROM pg_attrdef
+    UNION ALL SELECT 'store', conrelid, conbin FROM pg_constraint WHERE oid >= 16384
+    UNION ALL SELECT 'store', indrelid, indexprs FROM pg_index
+    UNION ALL SELECT 'store', indrelid, indpred FROM pg_index
+    UNION ALL SELECT 'store', partrelid, partexprs FROM pg_partitioned_table
+    UNION ALL SELECT 'store', polrelid, polwithcheck FROM pg_policy
     UNION ALL SELECT 'read', polrelid, polqual FROM pg_policy),
 trees (how, name, space, tree, printed) AS (
     SELECT how, relname, relnamespace, tree::text,
@@ -49,11 +49,14 @@ mentions AS (
 calls (how, name, space, function) AS (
     SELECT how, name, space, id FROM mentions WHERE field IN ('funcid', 'aggfnoid', 'winfnoid')
     UNION ALL
-    SELECT 'write', relname, relnamespace, tgfoid
+    SELECT event, relname, relnamespace, tgfoid
       FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
-     WHERE NOT tgisinternal
+      JOIN (VALUES (4, 'insert'), (8, 'delete'), (16, 'update'), (32, 'truncate')) AS events (flag, event)
+        ON tgtype & flag <> 0
+     -- On 14 a partition's copy of a trigger is internal.
+     WHERE NOT tgisinternal OR tgparentid <> 0
     UNION ALL
-    SELECT 'write', relname, relnamespace, 'nextval'::regproc::oid
+    SELECT 'store', relname, relnamespace, 'nextval'::regproc::oid
       FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
      WHERE attidentity <> ''
     UNION ALL SELECT 'login', '', 0, evtfoid FROM pg_event_trigger WHERE evtevent = 'login'
@@ -71,7 +74,7 @@ calls (how, name, space, function) AS (
       FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
 values_of (how, name, space, type) AS (
     SELECT how, name, space, id FROM mentions WHERE field = 'resulttype'
-    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'write' END, relname, relnamespace, atttypid
+    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'store' END, relname, relnamespace, atttypid
                 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE atttypid >= 16384
     UNION ALL SELECT 'read', typname, typnamespace, greatest(typbasetype, typelem) FROM pg_type t
                WHERE oid >= 16384 AND NOT EXISTS (SELECT FROM pg_class WHERE reltype = t.typelem AND relkind = 'r')
@@ -92,13 +95,21 @@ ambiguous (type) AS (
                                       FROM pg_attribute
                                      WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped),
                                    t.oid::text)) > 1),
--- A write of the first relation writes the second.
-writes (source, target) AS (
-    SELECT inhparent, inhrelid FROM pg_inherits
+-- Such a write of the first relation is such a write of the second. An UPDATE may move a row to another partition.
+writes (how, source, kind, target) AS (
+    SELECT how, inhparent, kind, inhrelid
+      FROM pg_inherits, (VALUES ('insert', 'insert'), ('delete', 'delete'), ('update', 'write'), ('truncate', 'write'))
+                            AS ways (how, kind)
     UNION ALL
-    SELECT confrelid, conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')
+    SELECT 'update', confrelid, 'update', conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd')
     UNION ALL
-    SELECT ev_class, refobjid
+    SELECT 'delete', confrelid, CASE confdeltype WHEN 'c' THEN 'delete' ELSE 'update' END, conrelid
+      FROM pg_constraint
+     WHERE confdeltype IN ('c', 'n', 'd')
+    UNION ALL
+    SELECT 'truncate', confrelid, 'truncate', conrelid FROM pg_constraint WHERE confdeltype IN ('c', 'n', 'd')
+    UNION ALL
+    SELECT 'write', ev_class, 'write', refobjid
       FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
      WHERE r.oid >= 16384),
 leads (how, name, space, kind, what) AS (
@@ -126,8 +137,13 @@ leads (how, name, space, kind, what) AS (
      WHERE oid IN (SELECT ev_class FROM pg_rewrite
                     WHERE oid >= 16384 AND ev_type <> '1' AND ev_action::text LIKE '%:funcid 1574 %'
                    UNION ALL
-                   SELECT adrelid FROM pg_attrdef
-                    WHERE adbin::text ~ ':funcid 1574 [^{]*\{(?!CONST)')
+                   SELECT adrelid FROM pg_attrdef d
+                    WHERE adbin::text ~ ':funcid 1574 [^{]*\{(?!CONST)'
+                      -- synapse.tie_to_sequences() has found that of nextval('name'::text).
+                      AND NOT (adbin::text !~ ':funcid 1574 .*:funcid 1574 '
+                               AND adbin::text ~ ':funcid 1574 [^{]*\{FUNCEXPR :funcid 1079 [^{]*\{CONST'
+                               AND EXISTS (SELECT FROM pg_depend JOIN pg_sequence ON seqrelid = refobjid
+                                            WHERE (classid, objid) = (d.tableoid, d.oid))))
     UNION ALL SELECT how, name, space, 'source', printed FROM trees WHERE printed IS NOT NULL
     -- The bytes of a constant that current_setting is called with, behind its header.
     UNION ALL
@@ -145,7 +161,7 @@ leads (how, name, space, kind, what) AS (
     UNION ALL SELECT how, name, space, CASE how WHEN 'call' THEN 'write' ELSE 'read' END, relname
                 FROM mentions JOIN pg_class c ON c.oid = id WHERE field = 'relid'
     UNION ALL
-    SELECT 'write', s.relname, s.relnamespace, 'write', t.relname
+    SELECT how, s.relname, s.relnamespace, kind, t.relname
       FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target)
 
 -- Any role can create temporary code. It must not change what a lasting name means for other sessions.

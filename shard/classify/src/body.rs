@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::RangeVar;
+use synapse_shard_sql::Events;
 use synapse_shard_sql::tree::{function_name, nodes};
 
 use plpgsql::Parts;
@@ -36,8 +37,8 @@ pub(crate) struct Body {
 pub(crate) struct Named {
     pub(crate) schema: Option<String>,
     pub(crate) name: String,
-    /// Whether the body writes it, or locks its rows.
-    pub(crate) is_written: bool,
+    /// How the body writes it. A lock of its rows counts as any write.
+    pub(crate) written: Option<Events>,
 }
 
 impl Body {
@@ -71,12 +72,11 @@ impl Body {
         let locks = all.iter().any(|node| matches!(node, Node::LockingClause(_)));
         let lower = |node: Node<'_>| node.as_str().map(str::to_lowercase);
         for node in &all {
+            if let Some((relation, events)) = Events::of(*node) {
+                self.names(relation, Some(events));
+            }
             match node {
-                Node::RangeVar(relation) => self.names(Some(relation), locks),
-                Node::InsertStmt(insert) => self.names(insert.relation(), true),
-                Node::UpdateStmt(update) => self.names(update.relation(), true),
-                Node::DeleteStmt(delete) => self.names(delete.relation(), true),
-                Node::MergeStmt(merge) => self.names(merge.relation(), true),
+                Node::RangeVar(relation) => self.names(relation, locks.then_some(Events::ALL)),
                 Node::IntoClause(_) => return None,
                 Node::FuncCall(call) => {
                     self.needs_main |= matches!(function_name(call), "nextval" | "setval" | "currval");
@@ -108,8 +108,7 @@ impl Body {
         (all.len() < nodes_max).then_some(())
     }
 
-    fn names(&mut self, relation: Option<&RangeVar>, is_written: bool) {
-        let Some(relation) = relation else { return };
+    fn names(&mut self, relation: &RangeVar, written: Option<Events>) {
         self.hides(relation.alias());
         self.needs_main |= relation
             .schemaname()
@@ -117,7 +116,7 @@ impl Body {
         self.relations.insert(Named {
             schema: relation.schemaname().map(String::from),
             name: relation.relname().unwrap_or_default().to_owned(),
-            is_written,
+            written,
         });
     }
 

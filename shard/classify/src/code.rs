@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use memchr::memmem;
-use synapse_shard_sql::{Token, TokenKind};
+use synapse_shard_sql::{Events, Token, TokenKind};
 
 use crate::body::Body;
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
@@ -31,6 +31,8 @@ pub struct Code {
     pub(crate) resettable: BTreeSet<Option<String>>,
     /// What the grammar says that it names. Only footprints go by that.
     pub(crate) body: Option<Body>,
+    /// The writes that run it, if it belongs to a relation.
+    pub(crate) events: Events,
 }
 
 impl Code {
@@ -96,6 +98,12 @@ impl Code {
     pub fn with(mut self, more: Leaves) -> Self {
         self.own |= more;
         self
+    }
+
+    /// Only these writes of its relation run it.
+    #[must_use]
+    pub fn on(self, events: Events) -> Self {
+        Code { events, ..self }
     }
 
     /// Adds what the grammar makes of its source.

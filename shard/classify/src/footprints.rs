@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
+use synapse_shard_sql::{Broadcast, Distribution, Events, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
 
 use crate::body::Body;
 use crate::reach::key;
@@ -13,8 +13,8 @@ use crate::{Code, Leaves, Use};
 pub struct Sources {
     /// Each name may come several times, with a part of its code.
     pub code: Vec<(Use, String, Code)>,
-    /// A write of the first relation writes rows of the second that lie in the same cell.
-    pub cascades: Vec<(String, String)>,
+    /// Such a write of the first relation makes such a write of rows of the second that lie in the same cell.
+    pub cascades: Vec<[(String, Events); 2]>,
     /// The functions that have declared that they use only the shard of the statement that runs them.
     pub declared: HashSet<String>,
     /// The functions of triggers whose bodies show that.
@@ -24,6 +24,10 @@ pub struct Sources {
     /// The sharded tables that have a trigger with a transition table, each with that trigger's function.
     pub transitions: Vec<(String, String)>,
 }
+
+/// A name, the way in which it is used, and for a write its events.
+type Usage<T> = (Use, T, Events);
+type Users<'a> = HashMap<(Use, String), Vec<(Events, Usage<&'a str>)>>;
 
 /// What code needs, and the types of the shard keys that it is seen to use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -101,77 +105,95 @@ impl Sources {
 
     /// Notes the footprints of all names, by the relations that the tables have.
     pub fn note_footprints(&self, tables: &mut Tables) {
-        let (of_rows, mut open) = (footprints_of_rows(tables), Vec::new());
-        let mut users = HashMap::<(Use, String), Vec<(Use, &str)>>::new();
-        for (how, name, code) in &self.code {
-            let (own, uses) = match &code.body {
-                Some(body) => of_body(code, body, tables),
-                None => (own_footprint(code, &of_rows), Vec::from_iter(code.uses.iter().cloned())),
-            };
-            open.push((*how, name.as_str(), own));
-            // Another cell would not keep it to the numbers that it has borrowed.
-            if tables.loans.is_some() && draws_by_itself(code) {
-                open.push((*how, name.as_str(), Found::at(Footprint::MAIN)));
-            }
-            for (used, word) in &uses {
-                for used in [*used].into_iter().chain((*used == Use::Write).then_some(Use::Read)) {
-                    users.entry((used, word.clone())).or_default().push((*how, name));
-                }
-            }
-        }
-        let is_reference = |relations: &[Relation]| {
-            relations
-                .iter()
-                .any(|relation| relation.distribution == Distribution::Reference)
-        };
-        let references = tables.relations.iter().filter(|(_, relations)| is_reference(relations));
-        let references = Vec::from_iter(references.map(|(name, _)| name.clone()));
-        open.extend(
-            references
-                .iter()
-                .map(|name| (Use::Write, name.as_str(), Found::at(Footprint::BROADCASTS))),
-        );
-        let whole = Found::at(Footprint {
-            has_transition_table: true,
-            ..Footprint::default()
-        });
-        let undeclared = self
-            .transitions
-            .iter()
-            .filter(|(_, function)| !self.declared.contains(function));
-        open.extend(undeclared.map(|(table, _)| (Use::Write, table.as_str(), whole)));
-        for (source, target) in &self.cascades {
-            users
-                .entry((Use::Write, key(target)))
-                .or_default()
-                .push((Use::Write, source));
-        }
-        let unread = self.unread();
-        let mut footprints = HashMap::<_, Found>::new();
-        while let Some((how, name, mut more)) = open.pop() {
+        let (mut open, users) = (self.own_footprints(tables), self.users(tables));
+        let (unread, mut footprints) = (self.unread(), HashMap::<_, [Found; Events::COUNT]>::new());
+        while let Some(((how, name, events), mut more)) = open.pop() {
             let is_declared = how == Use::Call && self.declared.contains(name);
             if is_declared || how == Use::Call && self.proven.contains(name) {
                 more.footprint.shards = more.footprint.shards.min(Shards::Own);
                 more.footprint.has_transition_table &= !is_declared;
             }
             more.is_seen &= !(how == Use::Call && unread.contains(name));
-            let before = footprints.get(&(how, name)).copied().unwrap_or_default();
-            if before.and(more) != before {
-                footprints.insert((how, name), before.and(more));
-                let users = users.get(&(how, key(name))).into_iter().flatten();
-                open.extend(users.map(|(how, user)| (*how, *user, more)));
+            let each = footprints.get(&(how, name)).copied().unwrap_or_default();
+            let grown = Vec::from_iter(events.places().filter(|at| each[*at].and(more) != each[*at]));
+            for &at in &grown {
+                footprints.entry((how, name)).or_default()[at] = each[at].and(more);
             }
+            let users = users.get(&(how, key(name))).into_iter().flatten();
+            let concerned = users.filter(|(used, _)| used.places().any(|at| grown.contains(&at)));
+            open.extend(concerned.map(|(_, user)| (*user, more)));
         }
-        conclude(footprints, tables);
+        let footprints =
+            HashMap::from_iter((footprints.into_iter()).map(|((how, name), each)| ((how, name.to_owned()), each)));
+        conclude(&footprints, tables);
         // Any dynamic SQL may fire such a trigger, which runs when nobody watches.
         let uses_all = |name: &String| tables.calls.get(name).is_some_and(|it| it.shards == Shards::All);
         if self.deferred.iter().any(uses_all) {
             tables.unread.clear();
         }
     }
+
+    /// What each name needs without the code that it runs.
+    fn own_footprints<'a>(&'a self, tables: &'a Tables) -> Vec<(Usage<&'a str>, Found)> {
+        let (of_rows, mut all) = (footprints_of_rows(tables), Vec::new());
+        for (how, name, code) in &self.code {
+            let mut own = match &code.body {
+                Some(body) => of_body(code, body, tables),
+                None => own_footprint(code, &of_rows),
+            };
+            // Another cell would not keep it to the numbers that it has borrowed.
+            own.footprint.main |= tables.loans.is_some() && draws_by_itself(code);
+            all.push(((*how, name.as_str(), code.events), own));
+        }
+        let is_reference = |relation: &Relation| relation.distribution == Distribution::Reference;
+        let references = (tables.relations.iter()).filter(|(_, relations)| relations.iter().any(is_reference));
+        let undeclared = (self.transitions.iter()).filter(|(_, function)| !self.declared.contains(function));
+        let whole = Footprint {
+            has_transition_table: true,
+            ..Footprint::default()
+        };
+        let of_tables = references
+            .map(|(name, _)| (name, Footprint::BROADCASTS))
+            .chain(undeclared.map(|(table, _)| (table, whole)));
+        all.extend(of_tables.map(|(name, footprint)| ((Use::Write, name.as_str(), Events::ALL), Found::at(footprint))));
+        all
+    }
+
+    /// For each name: who runs its code, and by which of its events.
+    fn users(&self, tables: &Tables) -> Users<'_> {
+        let mut users = Users::new();
+        for (how, name, code) in &self.code {
+            let uses = match &code.body {
+                Some(body) => uses_of_body(code, body, tables),
+                None => Vec::from_iter((code.uses.iter()).map(|(how, word)| (*how, word.clone(), Events::ALL))),
+            };
+            for (used, word, events) in uses {
+                for used in [used].into_iter().chain((used == Use::Write).then_some(Use::Read)) {
+                    let user = (events, (*how, name.as_str(), code.events));
+                    users.entry((used, word.clone())).or_default().push(user);
+                }
+            }
+        }
+        for [(source, cause), (target, events)] in &self.cascades {
+            let user = (*events, (Use::Write, source.as_str(), *cause));
+            users.entry((Use::Write, key(target))).or_default().push(user);
+        }
+        users
+    }
 }
 
-fn conclude(footprints: HashMap<(Use, &str), Found>, tables: &mut Tables) {
+fn conclude(by_event: &HashMap<(Use, String), [Found; Events::COUNT]>, tables: &mut Tables) {
+    let mut footprints = HashMap::new();
+    tables.writes_by_event.clear();
+    for ((how, name), each) in by_event {
+        footprints.insert(
+            (*how, name.as_str()),
+            each.iter().copied().fold(Found::default(), Found::and),
+        );
+        if each.iter().any(|found| found.footprint != each[0].footprint) {
+            (tables.writes_by_event).insert(name.clone(), each.map(|found| found.footprint));
+        }
+    }
     // The text '5' has another shard than the number.
     tables.arguments.retain(|function, argument| {
         let used = footprints
@@ -236,31 +258,40 @@ fn of_relation(relation: &Relation) -> Found {
     }
 }
 
-/// What a body needs by itself, and the names whose code it runs. Its words count as calls too: the grammar takes some names of
-/// functions for key words.
-fn of_body(code: &Code, body: &Body, tables: &Tables) -> (Found, Vec<(Use, String)>) {
-    let mut uses = Vec::from_iter(code.uses.iter().filter(|(how, _)| *how == Use::Call).cloned());
-    uses.extend(body.calls.iter().map(|name| (Use::Call, key(name))));
-    let mut own = Found::at(if body.needs_main {
-        Footprint::MAIN
-    } else {
-        Footprint::default()
-    });
-    own = uses.iter().map(|(_, name)| of_built_in(name)).fold(own, Found::and);
+/// The functions that a body calls. Its words count too: the grammar takes some names of functions for key words.
+fn calls_of_body(code: &Code, body: &Body) -> Vec<String> {
+    let words = code.uses.iter().filter(|(how, _)| *how == Use::Call);
+    let calls = body.calls.iter().map(|name| key(name));
+    words.map(|(_, word)| word.clone()).chain(calls).collect()
+}
+
+/// What a body needs by itself.
+fn of_body(code: &Code, body: &Body, tables: &Tables) -> Found {
+    let mut own = Found::default();
+    own.footprint.main = body.needs_main;
+    own = (calls_of_body(code, body).iter()).fold(own, |own, name| own.and(of_built_in(name)));
     for named in &body.relations {
         let all = tables.relations.get(&named.name).into_iter().flatten();
         let meant = all.filter(|relation| named.schema.as_ref().is_none_or(|schema| *schema == relation.schema));
         own = meant.map(of_relation).fold(own, Found::and);
-        uses.push((if named.is_written { Use::Write } else { Use::Read }, key(&named.name)));
     }
+    own
+}
+
+/// The names whose code a body runs.
+fn uses_of_body(code: &Code, body: &Body, tables: &Tables) -> Vec<Usage<String>> {
     let fields = body.fields.iter().filter(|name| tables.row_functions.contains(*name));
+    let calls = calls_of_body(code, body)
+        .into_iter()
+        .chain(fields.map(|name| key(name)));
     let types = body.types.iter().filter(|name| !tables.relations.contains_key(*name));
-    uses.extend(
-        fields
-            .map(|name| (Use::Call, key(name)))
-            .chain(types.map(|name| (Use::Read, key(name)))),
-    );
-    (own, uses)
+    let relations = body.relations.iter().map(|named| match named.written {
+        Some(events) => (Use::Write, key(&named.name), events),
+        None => (Use::Read, key(&named.name), Events::ALL),
+    });
+    let calls = calls.map(|name| (Use::Call, name, Events::ALL));
+    let types = types.map(|name| (Use::Read, key(name), Events::ALL));
+    calls.chain(types).chain(relations).collect()
 }
 
 fn of_built_in(name: &str) -> Found {

@@ -199,6 +199,8 @@ pub struct Plan {
     pub numbers: Vec<String>,
     /// Whether each cell picks the new rows of a child by their parents.
     pub offers_rows: bool,
+    /// Whether the final query returns a column more than the client's `INSERT`: each row's place among those of all cells, as text.
+    pub returns_places: bool,
     /// Whether the endpoint's catalogue does not hold for the statement's transaction.
     pub has_new_meanings: bool,
     pub(crate) final_query: Sql,

@@ -20,6 +20,7 @@ use crate::rules::gather_relations::Rank;
 use crate::sql::{Bit, Edits, Sql, sql};
 use crate::text::{Lexed, inner, parse};
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Planner<'m, 'a> {
     /// With the `COPY`, `DECLARE` or `CREATE TABLE` around its query.
     pub(crate) statement: Node<'a>,
@@ -40,6 +41,8 @@ pub(crate) struct Planner<'m, 'a> {
     pub(crate) numbers: Vec<String>,
     /// [`Plan::offers_rows`](crate::Plan::offers_rows).
     pub(crate) offers_rows: bool,
+    /// [`Plan::returns_places`](crate::Plan::returns_places).
+    pub(crate) returns_places: bool,
     /// Whether the final query has to run in `main`, whatever it names.
     pub(crate) needs_main: bool,
     /// The write with a call that notes its snapshot, if it needs one.
@@ -85,6 +88,7 @@ impl<'m, 'a> Planner<'m, 'a> {
             divides_rows: false,
             numbers: Vec::new(),
             offers_rows: false,
+            returns_places: false,
             needs_main: false,
             noting_final_query: None,
         }

@@ -18,7 +18,7 @@ use crate::planner::{Planner, Settings, select_from};
 use crate::refusal::{Result, require};
 use crate::resolve::resolve;
 use crate::rules::{RULES, plan_statement};
-use crate::sql::Sql;
+use crate::sql::{Sql, column};
 use crate::text::{Lexed, inner, parse};
 
 /// What all parts of a statement are planned by.
@@ -136,6 +136,7 @@ impl Context<'_> {
                 noting_final_query: planner.noting_final_query,
                 divides_rows: planner.divides_rows,
                 offers_rows: planner.offers_rows,
+                returns_places: planner.returns_places,
                 needs_main: planner.needs_main,
                 has_new_meanings: self.facts.are_changed,
                 numbers: planner.numbers,
@@ -166,7 +167,11 @@ impl Context<'_> {
         for &id in &model[STATEMENT].ctes {
             let is_its = |(name, _): &&(String, usize)| matches!(model[id].role, Role::Cte(cte, _) if cte.ctename() == Some(name));
             if let Some(&(_, fragment)) = earlier.answered.iter().find(is_its) {
-                let rows = select_from(planner.outputs(id)?, fragment);
+                let (mut rows, named) = (select_from(planner.outputs(id)?, fragment), model[id].outputs.len());
+                // A further column has the places of inserted rows.
+                if earlier.fragments[fragment].columns > named {
+                    rows.push(format!(" ORDER BY synapse_rows.{}::pg_catalog.int8", column(named)));
+                }
                 planner.edits.replace(planner.span(id)?, rows);
                 planner.done.fed.insert(id, fragment);
             }
@@ -202,6 +207,7 @@ impl Plan {
             query: sql.to_owned(),
             numbers: Vec::new(),
             offers_rows: false,
+            returns_places: false,
             has_new_meanings: false,
             final_query: sql.into(),
             inner_final_query: sql.into(),

@@ -206,10 +206,7 @@ impl<'a> Resolver<'a> {
         if !matches!(insert.select_stmt(), Node::None) {
             let rows = self.subquery(insert.select_stmt(), Role::Arm, outer)?;
             self.model[id].arms.push(rows);
-            // Django takes the returned rows by their places, and they would come cell by cell.
-            if insert.returning_clause().is_none() {
-                self.count_inserted(rows, insert.cols().len());
-            }
+            self.count_inserted(rows, insert.cols().len());
         }
         let mut entries = self.change(id, outer)?;
         entries.push(Entry::other_name("excluded", self.model[id].items[0]));

@@ -39,6 +39,8 @@ pub enum Results {
     Text,
     /// As the client has asked.
     Clients,
+    /// The same, and a further column of the type `text`, which has the same bytes in both formats.
+    ClientsAndText,
 }
 
 impl Bound {
@@ -71,11 +73,16 @@ impl Bound {
             bytes.extend(u32::try_from(value.len()).unwrap_or(u32::MAX).to_be_bytes());
             bytes.extend_from_slice(value);
         }
-        bytes.extend(
-            rest.get(length..)
-                .filter(|_| results == Results::Clients)
-                .unwrap_or(&[0; 2]),
-        );
+        let asked = rest.get(length..).unwrap_or(&[0; 2]);
+        match (results, formats(asked)) {
+            (Results::Text, _) => bytes.extend([0; 2]),
+            // A single code counts for all columns.
+            (Results::ClientsAndText, Some((codes @ [_, _, ..], _))) => {
+                bytes.extend(u16::try_from(codes.len() + 1).unwrap_or(u16::MAX).to_be_bytes());
+                bytes.extend(codes.as_flattened().iter().chain(&[0; 2]));
+            }
+            (Results::Clients | Results::ClientsAndText, _) => bytes.extend(asked),
+        }
         Bound {
             sql: sql.into(),
             types: self.types.clone(),

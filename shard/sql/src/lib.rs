@@ -21,6 +21,7 @@
 mod broadcast;
 mod claims;
 mod colocation;
+mod events;
 mod inserted;
 mod keys;
 mod lexer;
@@ -44,6 +45,7 @@ mod upsert;
 pub use broadcast::Broadcast;
 pub use claims::{ByName, CheckedKey, CheckedKeys, Claims, Upsert};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
+pub use events::Events;
 pub use keys::{Key, Origin, Text, Value, Variables};
 pub use lexer::{Token, TokenKind, tokens};
 pub use located::{By, Located, Locator, Locators, Sought, Usage};

@@ -13,7 +13,7 @@ use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
 use crate::{
-    Argument, Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Redirects, STAGE_ROWS, Seed, Shards, Value,
+    Argument, Broadcast, Events, Footprint, Key, KeyType, Obstacle, Origin, Redirects, STAGE_ROWS, Seed, Shards, Value,
 };
 
 /// The columns of the catalogue that have the size of a table.
@@ -88,9 +88,11 @@ impl Router<'_> {
 
     fn node(&mut self, node: Node<'_>) {
         self.route.redirects = self.route.redirects.with(Redirects::of(node), true);
+        if let Some((relation, events)) = Events::of(node) {
+            self.writes(Some(relation), events);
+        }
         match node {
             Node::InsertStmt(insert) => {
-                self.writes(insert.relation());
                 self.upserts(insert);
                 self.claims_inserted(insert);
                 if matches!(insert.select_stmt(), Node::SelectStmt(rows) if rows.values_lists().is_empty()) {
@@ -98,18 +100,11 @@ impl Router<'_> {
                 }
             }
             Node::UpdateStmt(update) => {
-                self.writes(update.relation());
                 self.claims_updated(update.relation(), update.target_list());
                 new_keys::of_update(self, update);
             }
-            Node::DeleteStmt(delete) => {
-                self.writes(delete.relation());
-                new_keys::of_delete(self, delete.relation());
-            }
-            Node::MergeStmt(merge) => {
-                self.writes(merge.relation());
-                self.claims_merged(merge.relation());
-            }
+            Node::DeleteStmt(delete) => new_keys::of_delete(self, delete.relation()),
+            Node::MergeStmt(merge) => self.claims_merged(merge.relation()),
             Node::FuncCall(call) => self.call(call),
             // `t.f` and `(value).f` can mean `f(t)`.
             Node::ColumnRef(column) => {
@@ -167,11 +162,11 @@ impl Router<'_> {
         }));
     }
 
-    pub(crate) fn writes(&mut self, relation: Option<&RangeVar>) {
+    pub(crate) fn writes(&mut self, relation: Option<&RangeVar>, events: Events) {
         if let Some(table) = relation.filter(|table| matches!(self.tables.meaning(table), Resolved::Reference)) {
             self.broadcasts(Broadcast::Rows, table.relname().unwrap_or_default());
         }
-        self.runs_writes(relation);
+        self.runs_writes(relation, events);
         let name = relation.map(|it| [it.schemaname(), it.relname()]).unwrap_or_default();
         if let Some(columns) = self.tables.timed(name[0], name[1].unwrap_or_default()) {
             self.route.timed.push((name.map(|it| it.map(String::from)), columns));
@@ -179,9 +174,11 @@ impl Router<'_> {
         }
     }
 
-    pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>) {
-        let name = relation.and_then(RangeVar::relname);
-        self.runs_code_of(&self.tables.writes, &self.tables.seeds.writes, name);
+    pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>, events: Events) {
+        if let Some(name) = relation.and_then(RangeVar::relname) {
+            self.uses_seed(self.tables.seeds.writes.get(name).copied().unwrap_or_default());
+            self.runs(name, self.tables.of_write(name, events));
+        }
     }
 
     /// The grammar has key words that are names of functions for an older server. No plan would see these calls.

@@ -9,7 +9,7 @@ use crate::keys::Values;
 use crate::located::Seeking;
 use crate::tables::Resolved;
 use crate::tree::{is_temporary, with_clause};
-use crate::{Broadcast, Claims, Distribution, Obstacle, Route, Tables};
+use crate::{Broadcast, Claims, Distribution, Events, Obstacle, Route, Tables};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
@@ -232,7 +232,7 @@ impl<'a> Router<'a> {
         if copy.filename().is_some() {
             self.needs_main("a file of the server");
         }
-        self.writes(copy.relation().filter(|_| copy.is_from));
+        self.writes(copy.relation().filter(|_| copy.is_from), Events::INSERT);
         self.claims_copied(copy);
         self.query(copy.where_clause());
         self.query(copy.query());
@@ -266,7 +266,7 @@ impl<'a> Router<'a> {
                 && truncate.behavior == DropBehavior::DROP_RESTRICT;
             let what = if is_in_main { Broadcast::None } else { Broadcast::Schema };
             self.broadcasts(what, relation.relname().unwrap_or_default());
-            self.writes(Some(relation));
+            self.writes(Some(relation), Events::ALL);
         }
     }
 
@@ -287,8 +287,8 @@ impl<'a> Router<'a> {
                     self.query(constraint.raw_expr());
                     self.query(constraint.where_clause());
                 }
-                Node::TableLikeClause(like) if like.options != 0 => self.runs_writes(like.relation()),
-                Node::RangeVar(relation) => self.runs_writes(Some(relation)),
+                Node::TableLikeClause(like) if like.options != 0 => self.runs_writes(like.relation(), Events::ALL),
+                Node::RangeVar(relation) => self.runs_writes(Some(relation), Events::ALL),
                 _ => {}
             }
         }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, CheckedKeys, Locators, Obstacle, Seeds, Timed, TimedColumns};
+use crate::{Broadcast, CheckedKeys, Events, Locators, Obstacle, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -90,6 +90,9 @@ pub struct Tables {
     /// Whether the `ON DELETE` of some foreign key gives a shard key another value.
     #[serde(deserialize_with = "if_sent")]
     pub has_cascading_keys: bool,
+    /// [`Tables::writes`] at each of [`Events::places`], for the names where these differ.
+    #[serde(deserialize_with = "if_sent")]
+    pub writes_by_event: HashMap<String, [Footprint; Events::COUNT]>,
 }
 
 /// The column that decides the shard of a row, if that is no plain shard key.
@@ -320,6 +323,15 @@ impl Tables {
             .flat_map(|(_, columns)| columns)
             .filter(is_in_all)
             .collect()
+    }
+
+    /// The footprint of the code that such a write of a relation runs.
+    #[must_use]
+    pub fn of_write(&self, name: &str, events: Events) -> Footprint {
+        match self.writes_by_event.get(name) {
+            Some(each) => (events.places()).fold(Footprint::default(), |all, at| all.and(each[at])),
+            None => self.writes.get(name).copied().unwrap_or_default(),
+        }
     }
 
     /// The arguments that are the shard keys of a function.

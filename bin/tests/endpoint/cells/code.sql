@@ -44,4 +44,10 @@ DECLARE
 BEGIN
     EXECUTE format('SELECT count(*) FROM %I', p_name) INTO v_count;
     RETURN v_count;
-END $$
+END $$;
+CREATE SEQUENCE visit_seq;
+CREATE TABLE visit (id int PRIMARY KEY DEFAULT nextval('visit_seq'::text), org int NOT NULL, n int);
+CREATE TABLE mark (org int NOT NULL, visit int REFERENCES visit ON UPDATE CASCADE, CHECK (all_count() >= 0));
+CREATE FUNCTION rank_it() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.n := all_count(); RETURN NEW; END';
+CREATE TRIGGER rank_it BEFORE UPDATE ON visit FOR EACH ROW EXECUTE FUNCTION rank_it();
+CREATE FUNCTION pay_visit(o int) RETURNS int LANGUAGE sql AS 'INSERT INTO visit (org) VALUES (o) RETURNING id'

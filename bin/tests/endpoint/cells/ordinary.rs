@@ -10,7 +10,7 @@ use super::routes::transcript;
 use crate::cluster::Cluster;
 use crate::has;
 
-const SHARD: &str = "SELECT synapse.shard_table('org', 'id'), synapse.reference_table('plan'); \
+const SHARD: &str = "SELECT synapse.shard_table('org', 'id'), synapse.shard_table('team', 'id'), synapse.reference_table('plan'); \
     SELECT synapse.shard_table(it, 'org') FROM unnest('{project, task, late, job, tally}'::regclass[]) AS it; \
     SELECT synapse.shard_child('remark', 'task')";
 const FILL: &str = "DELETE FROM job; INSERT INTO job SELECT i, 1 + i % 3 FROM generate_series(1, 120) AS i";

@@ -8,6 +8,7 @@ CREATE TABLE remark (task int NOT NULL REFERENCES task ON DELETE CASCADE, body t
 CREATE TABLE late (org int NOT NULL, project int REFERENCES project DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE job (id int PRIMARY KEY, org int NOT NULL, worker int, runs int NOT NULL DEFAULT 0);
 CREATE TABLE tally (id int PRIMARY KEY, org int NOT NULL);
+CREATE TABLE team (id serial PRIMARY KEY, name text);
 CREATE TABLE outbox (what text);
 CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.seen := now(); RETURN NEW; END $$;
 CREATE TRIGGER touches BEFORE UPDATE ON task FOR EACH ROW EXECUTE FUNCTION touch();

@@ -25,7 +25,7 @@ async fn a_row_is_found_by_a_unique_key_a_foreign_key_or_a_policy() {
 
 #[tokio::test]
 async fn code_runs_where_the_statements_of_its_body_would() {
-    let shard = SHARD.replace("late, remark, secret", "event, slug");
+    let shard = SHARD.replace("late, remark, secret", "event, slug, visit, mark");
     let cluster = three_cells(include_str!("code.sql"), &shard).await;
     let wrong = transcript(&cluster, include_str!("code.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -73,7 +73,7 @@ BEGIN
     ELSIF synapse.may_claim(p_table) THEN
         RAISE feature_not_supported USING
             MESSAGE = format('the unique key %I has to be checked in all cells, and this statement cannot', p_index),
-            HINT = 'Run it through an endpoint, without synapse.cell, and in a text without BEGIN or COMMIT.';
+            HINT = 'Run it through an endpoint, and without synapse.cell.';
     ELSE
         RAISE insufficient_privilege USING
             MESSAGE = format('permission denied to check the unique key %I in all cells', p_index),

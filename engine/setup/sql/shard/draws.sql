@@ -305,8 +305,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.numbered_shards', $view$
     SELECT DISTINCT k.relation::oid AS relation, relkind, n.sequence, a.attnum, a.attname, a.attnum = k.key AS is_key,
            n.most IS NOT NULL
            AND (r.attidentity <> ''
-                -- pg_get_expr would lock the table. These are nextval, and the casts to integer and smallint.
-                OR adbin::text !~ '\{(?!FUNCEXPR|CONST|COERCETODOMAIN)|:funcid (?!(1574|480|714) )') AS is_plain
+                -- pg_get_expr would lock the table. These are nextval, and the casts to regclass and the integers.
+                OR adbin::text !~ '\{(?!FUNCEXPR|CONST|COERCETODOMAIN)|:funcid (?!(1574|1079|480|714) )') AS is_plain
       FROM synapse.kinds k
       JOIN pg_catalog.pg_class c ON c.oid = k.relation
       JOIN synapse.numbered n ON n.relation = coalesce(pg_catalog.pg_partition_root(k.relation), k.relation)::oid

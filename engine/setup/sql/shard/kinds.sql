@@ -213,7 +213,29 @@ BEGIN
       FROM synapse.all_kinds, pg_partition_tree(relation)
      WHERE relkind = 'p' AND NOT relispartition AND (shard_key IS NOT NULL OR key IS NULL)
        AND NOT EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = relid);
+    PERFORM synapse.tie_to_sequences();
 END $$;
+
+-- A default nextval('name'::text) looks its sequence up each time, so the server records no dependency on it. Cells
+-- share only the sequences of which they know. If the name can mean just one, it gets that dependency here.
+CREATE OR REPLACE FUNCTION synapse.tie_to_sequences() RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH named AS MATERIALIZED (
+        SELECT d.tableoid AS class, d.oid AS own,
+               substring(pg_get_expr(adbin, 0)
+                         FROM 'nextval\(\(''((?:(?:\w+|"[^"'']+")\.)?(?:\w+|"[^"'']+"))''::text\)') AS name
+          FROM synapse.kinds JOIN pg_attrdef d ON adrelid = relation
+         WHERE kind = 'sharded' AND adbin::text LIKE '%:funcid 1574 %:funcid 1079 %'
+           AND NOT EXISTS (SELECT FROM pg_depend JOIN pg_sequence ON seqrelid = refobjid
+                            WHERE (classid, objid) = (d.tableoid, d.oid)))
+    INSERT INTO pg_depend
+    SELECT class, own, 0, 'pg_class'::regclass, min(c.oid), 0, 'n'
+      FROM named, parse_ident(CASE WHEN name !~ '(^|\.)\d' THEN name END) AS parts, pg_class c, pg_namespace n
+     WHERE relname = parts[cardinality(parts)]::name AND relkind = 'S' AND relpersistence <> 't'
+       AND n.oid = relnamespace AND (cardinality(parts) = 1 OR nspname = parts[1]::name)
+     GROUP BY class, own HAVING count(*) = 1
+$$;
 
 CREATE OR REPLACE FUNCTION synapse.set_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use synapse_shard_classify::{Code, Leaves, Reach, Use};
+use synapse_shard_sql::Events;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
@@ -55,13 +56,27 @@ pub(crate) fn way(word: &str) -> Use {
     match word {
         "call" => Use::Call,
         "read" => Use::Read,
-        "write" => Use::Write,
         "login" => Use::Login,
+        _ if events(word).is_some() => Use::Write,
         _ => Use::Implicit,
     }
 }
 
+/// `None` unless the word is one for a write.
+pub(crate) fn events(word: &str) -> Option<Events> {
+    match word {
+        "write" => Some(Events::ALL),
+        "insert" => Some(Events::INSERT),
+        "update" => Some(Events::UPDATE),
+        "store" => Some(Events::INSERT.or(Events::UPDATE)),
+        "delete" => Some(Events::DELETE),
+        "truncate" => Some(Events::TRUNCATE),
+        _ => None,
+    }
+}
+
 pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
+    let how = row.try_get("how")?;
     let code = match (row.try_get("kind")?, row.try_get("what")) {
         // A database in SQL_ASCII may hold bytes that are no UTF-8.
         (_, Err(_)) => Code::default().with(Leaves::OPAQUE),
@@ -76,10 +91,10 @@ pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
             Code::scan(&format!("SHOW {}", String::from_utf8_lossy(&name)))
         }
         // A column's default has the triggers of its table.
-        ("call", Ok(name @ ("nextval" | "setval"))) if row.try_get::<_, &str>("how")? != "write" => {
+        ("call", Ok(name @ ("nextval" | "setval"))) if way(how) != Use::Write => {
             Code::using(Use::Call, name).with(Leaves::MOVES_SEQUENCE)
         }
         (how, Ok(name)) => Code::using(way(how), name),
     };
-    Ok((way(row.try_get("how")?), row.try_get("name")?, code))
+    Ok((way(how), row.try_get("name")?, code.on(events(how).unwrap_or_default())))
 }

@@ -197,7 +197,10 @@ fn add(sources: &mut Sources, rows: &[Row], tables: &Tables) -> Result<(), Error
     let has_shards = relations.any(|it| !matches!(it.distribution, Distribution::Main | Distribution::View));
     for row in rows {
         match (row.try_get("how")?, row.try_get("kind")?) {
-            ("write", "write") => sources.cascades.push((row.try_get("name")?, row.try_get("what")?)),
+            (how, kind) if let (Some(cause), Some(events)) = (reach::events(how), reach::events(kind)) => {
+                let cascade = [(row.try_get("name")?, cause), (row.try_get("what")?, events)];
+                sources.cascades.push(cascade);
+            }
             // A function takes or returns a table's row.
             ("call", "read") if tables.relations.contains_key(row.try_get::<_, &str>("what")?) => {}
             ("call", "source") if has_shards => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use synapse_shard_sql::{
-    Argument, Broadcast, By, Distribution, ForeignKey, KeyType, Locator, Relation, Sharded, Tables, Value,
+    Argument, Broadcast, By, Distribution, Events, ForeignKey, KeyType, Locator, Relation, Sharded, Tables, Value,
 };
 
 use crate::{Cache, Catalog, Code, Freshness, Input, Leaves, Lexing, Routine, Sources, Use, literals};
@@ -71,7 +71,9 @@ fn schema() -> (Tables, Sources) {
     ] {
         sources.code.push((how, name.to_owned(), Code::scan(source)));
     }
-    sources.cascades.push(("f".to_owned(), "s".to_owned()));
+    sources
+        .cascades
+        .push(["f", "s"].map(|name| (name.to_owned(), Events::ALL)));
     sources.declared.insert("own".to_owned());
     let argument = Argument {
         name: "p".to_owned(),

@@ -316,7 +316,9 @@ async fn prove(branches: &mut Branches<'_, impl Cells>, plan: &mut Plan, stateme
         internal::describe(&mut turn.binding, &statement.with(sql, &[], Results::Text));
     }
     match &columns(&branches.answer(first_cell, Keep::Messages(room)).await?)[..] {
-        [own, of_final] if own == of_final => Ok(()),
+        [own, of_final] if *own == of_final[..of_final.len().saturating_sub(usize::from(plan.returns_places))] => {
+            Ok(())
+        }
         _ => Err(refused(
             "the statement needs several cells, and would have other columns after the cut",
             "Name the columns of a whole row, or give each sharded table its shard key.",

@@ -44,6 +44,8 @@ pub(crate) struct Stream {
     pub(super) verb: String,
     /// That number, unless it is how many rows the client has got last.
     pub(super) number: Number,
+    /// [`Plan::returns_places`].
+    pub(super) has_places: bool,
     /// Whether a cell's `COPY` has given its header.
     has_header: bool,
     pub(super) unproven: Option<Box<Unproven>>,
@@ -75,6 +77,7 @@ impl Stream {
             waiting: (rows, Arc::clone(&run.room)),
             verb: "EXPLAIN".to_owned(),
             number: Number::None,
+            has_places: run.plan.returns_places,
             has_header: false,
             unproven: None,
         }
@@ -117,11 +120,12 @@ pub(super) async fn open(
             } else {
                 Plan::final_query
             };
+            let results = match stream.has_places {
+                true => Results::ClientsAndText,
+                false => Results::Clients,
+            };
             for &cell in &assignment.of_stream {
-                let own = run.bound(
-                    &print(&run.plan, run.parameters(), assignment.strays(cell)),
-                    Results::Clients,
-                );
+                let own = run.bound(&print(&run.plan, run.parameters(), assignment.strays(cell)), results);
                 internal::bind(&mut branches.turn_in(cell)?.binding, &stream.portal, &own);
                 branches.answer(cell, Keep::Nothing).await?;
             }
@@ -145,6 +149,9 @@ pub(super) async fn rows(
     if stream.ending == Ending::Write && !stream.cells.is_empty() {
         Box::pin(write::write(branches, stream)).await?;
         Box::pin(claims::check(branches)).await?;
+        if stream.has_places {
+            write::sort_by_places(&mut stream.waiting.0).ok_or(Failure::Lost)?;
+        }
     }
     let (wanted, mut count) = (
         limit

@@ -6,7 +6,7 @@
 //!
 //! Such a write, and any other, takes one cell after the other. So no two of them wait for each other in a circle.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -193,6 +193,21 @@ fn hear_write(relay: &mut Relay, stream: &mut Stream, answer: &InternalExchange)
             return;
         }
     }
+}
+
+/// Puts rows in the order of their last values, and takes these away. `None` if one is no number.
+pub(super) fn sort_by_places(rows: &mut VecDeque<Vec<u8>>) -> Option<()> {
+    let placed = |mut row: Vec<u8>| {
+        let (others, digits) = values(&row).enumerate().last()?;
+        let (length, place) = (digits?.len(), str::from_utf8(digits?).ok()?.parse::<u64>().ok()?);
+        row.truncate(row.len() - 4 - length);
+        row[..2].copy_from_slice(&u16::try_from(others).ok()?.to_be_bytes());
+        Some((place, row))
+    };
+    let mut all = rows.drain(..).map(placed).collect::<Option<Vec<_>>>()?;
+    all.sort_by_key(|(place, _)| *place);
+    rows.extend(all.into_iter().map(|(_, row)| row));
+    Some(())
 }
 
 /// Nothing cancels these. After an error they let the transaction fail at the client's own savepoint, which frees its locks.

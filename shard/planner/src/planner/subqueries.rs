@@ -2,7 +2,7 @@
 
 use pg_raw_parse::Node;
 use synapse_shard_sql::quoted;
-use synapse_shard_sql::tree::{calls, own_nodes};
+use synapse_shard_sql::tree::{calls, function_name, own_nodes};
 
 use super::{Planner, select_from};
 use crate::model::{ItemId, QueryId, Role, Source, Trait, subquery_location};
@@ -72,6 +72,16 @@ impl Planner<'_, '_> {
         Ok(())
     }
 
+    /// Whether a fragment can have copies of the `WITH` queries that this one names: they read no table, and give one answer.
+    pub(crate) fn names_only_fixed_rows(&self, id: QueryId) -> bool {
+        let mut ctes = self.model[id].outer_ctes.iter().map(|cte| &self.model[*cte]);
+        ctes.all(|cte| {
+            let may_read = |call| self.placer.tables.calls.contains_key(function_name(call));
+            let reads = cte.is(Trait::Reads) || calls(cte.node).any(may_read);
+            !reads && !cte.is(Trait::Unsteady) && cte.outer.is_empty() && matches!(cte.role, Role::Cte(_, false))
+        })
+    }
+
     /// Has a subquery answered once, and puts its rows in its place. Returns that fragment.
     pub(crate) fn feed(&mut self, id: QueryId) -> Result<usize> {
         if let Some(fragment) = self.done.fed.get(&id) {
@@ -87,13 +97,17 @@ impl Planner<'_, '_> {
             Ok(placed) => (placed.site, placed.needs),
             Err(_) => {
                 require(
-                    query.outer_ctes.is_empty(),
+                    self.names_only_fixed_rows(id),
                     "a subquery that has to run once names a WITH query",
                 )?;
                 // The relay knows which cell has drawn last, and runs only the final query.
                 calls(query.node).try_for_each(require_no_last_value)?;
                 plan_query(self, id)?;
-                (site_on_rows(self, &self.piece(span.clone()))?, Needs::default())
+                let needs = Needs {
+                    ctes: query.outer_ctes.clone(),
+                    ..Needs::default()
+                };
+                (site_on_rows(self, &self.piece(span.clone()))?, needs)
             }
         };
         let own = self.piece(span.clone());

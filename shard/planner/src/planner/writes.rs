@@ -167,7 +167,7 @@ pub(crate) fn in_each_cell(planner: &mut Planner<'_, '_>, mut meeting: Meeting) 
 /// Afterwards all cells get the same answer from a subquery, or it is asked for each row.
 fn answer_once(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
     let query = &planner.model[id];
-    if planner.done.fed.contains_key(&id) || planner.placer.can_feed(id) && query.outer_ctes.is_empty() {
+    if planner.done.fed.contains_key(&id) || planner.placer.can_feed(id) && planner.names_only_fixed_rows(id) {
         return planner.feed(id).map(drop);
     }
     require(

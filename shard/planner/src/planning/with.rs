@@ -7,7 +7,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CommonTableExpr, RangeVar, ReturningClause};
 use synapse_shard_sql::tree::{is_star, nodes, offset, relation_sql, with_clause};
-use synapse_shard_sql::{Shards, Tables, quoted};
+use synapse_shard_sql::{Events, Shards, Tables, quoted};
 
 use super::{Context, Earlier};
 use crate::facts::{RelationFacts, Storage};
@@ -16,6 +16,7 @@ use crate::place::Site;
 use crate::plan::{Fragment, Plan, Reading, Spreads, Strategy, Work};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
+use crate::sql::sql;
 use crate::text::{Lexed, TextRange, inner, parse};
 
 const ONE_BY_ONE: &str = "Send each write as a statement of its own. They can share a transaction.";
@@ -23,11 +24,13 @@ const ONE_BY_ONE: &str = "Send each write as a statement of its own. They can sh
 /// The `WITH` queries so far.
 struct Parts<'a> {
     context: Context<'a>,
+    /// A query with this trait becomes a fragment, and so does each that could give two answers.
+    gathers: Trait,
     /// As the next part has to name them.
     definitions: Vec<String>,
     earlier: Earlier,
-    /// The tables that they write, and whether a foreign key may act on that.
-    written: Vec<(&'a RelationFacts, bool)>,
+    /// The tables that they write, how, and whether a foreign key may act on that.
+    written: Vec<(&'a RelationFacts, Events, bool)>,
 }
 
 /// `None` unless one of the statement's own `WITH` queries writes or locks.
@@ -49,21 +52,27 @@ pub(super) fn plan(sql: &str, mut context: Context<'_>) -> Result<Option<Plan>> 
     if writes || context.settings.reading == Reading::InCells {
         context.settings.reading = Reading::Gathered;
     }
-    let mut parts = Parts {
-        context,
-        definitions: Vec::new(),
-        earlier: Earlier::default(),
-        written: Vec::new(),
+    let plan = |gathers| {
+        let mut parts = Parts {
+            context,
+            gathers,
+            definitions: Vec::new(),
+            earlier: Earlier::default(),
+            written: Vec::new(),
+        };
+        let mut end = 0;
+        for cte in with.ctes() {
+            let is_named = |node| matches!(node, Node::RangeVar(it) if it.relname() == cte.ctename());
+            let body = text.body_of(cte)?;
+            parts.add(cte, &text, body.clone(), nodes(statement, |_| true).any(is_named))?;
+            end = body.end;
+        }
+        parts.note_write(statement)?;
+        parts.plan(&sql[end..text.whole().end])
     };
-    let mut end = 0;
-    for cte in with.ctes() {
-        let is_named = |node| matches!(node, Node::RangeVar(it) if it.relname() == cte.ctename());
-        let body = text.body_of(cte)?;
-        parts.add(cte, &text, body.clone(), nodes(statement, |_| true).any(is_named))?;
-        end = body.end;
-    }
-    parts.note_write(statement)?;
-    parts.plan(&sql[end..text.whole().end]).map(Some)
+    // A later part that has to run once can name only those that a fragment has.
+    let planned = plan(Trait::Unsteady).or_else(|refusal| plan(Trait::Reads).map_err(|_| refusal));
+    planned.map(Some)
 }
 
 /// `WITH … INSERT … SELECT` as `INSERT … WITH … SELECT`, whose query can run by itself.
@@ -118,14 +127,15 @@ impl Parts<'_> {
         self.context.plan(self.with_earlier(statement)?, &self.earlier)
     }
 
-    /// The names of a query's columns, and whether it could give two answers.
+    /// The names of a query's columns, and whether it has to become a fragment.
     fn columns_of(&self, query: &str) -> Result<(Option<Vec<String>>, bool)> {
         let tree = parse(&self.with_earlier(query)?)?;
         let query = tree.stmts().next().ok_or_else(Refusal::spelling)?;
         let model = resolve(query, self.context.facts, self.context.tables)?;
         let names = Vec::from_iter(model[STATEMENT].outputs.iter().map(|output| output.name.clone()));
         let is_known = !model[STATEMENT].is(Trait::Open) && !names.is_empty();
-        Ok((is_known.then_some(names), model[STATEMENT].is(Trait::Unsteady)))
+        let is_gathered = model[STATEMENT].is(Trait::Unsteady) || model[STATEMENT].is(self.gathers);
+        Ok((is_known.then_some(names), is_gathered))
     }
 
     /// `body` has its brackets.
@@ -184,11 +194,15 @@ impl Parts<'_> {
             shape = Some(self.context.with_rows(&self.with_earlier(&query)?, &self.earlier)?);
         }
         let plan = self.plan(write)?;
+        let columns = names.len() + usize::from(plan.returns_places);
         let rows = Fragment {
-            shape,
+            shape: shape.map(|shape| match plan.returns_places {
+                true => sql!["SELECT *, NULL::pg_catalog.text FROM (", shape, ") AS synapse_part"],
+                false => shape,
+            }),
             needs_all: plan.divides_rows,
             tables: table.name.clone(),
-            ..Fragment::new(plan.final_query.clone(), site, names.len(), Strategy::Pushed).doing(Work::Writes)
+            ..Fragment::new(plan.final_query.clone(), site, columns, Strategy::Pushed).doing(Work::Writes)
         };
         self.earlier.take(plan, rows);
         Ok(names)
@@ -198,13 +212,13 @@ impl Parts<'_> {
 impl<'a> Parts<'a> {
     /// A server fires the triggers of all parts at the end. Here those of a part come before the next, which must not notice.
     fn note_write(&mut self, statement: Node<'_>) -> Result<Option<&'a RelationFacts>> {
-        let Some((target, _)) = target_of(statement) else {
+        let Some((target, events)) = Events::of(statement) else {
             return Ok(None);
         };
         let (table, tables) = (self.context.facts.relation(target)?, self.context.tables);
         let is_insert = matches!(statement, Node::InsertStmt(_));
-        for (earlier, may_cascade) in &self.written {
-            let code = tables.writes.get(&earlier.name).copied().unwrap_or_default();
+        for (earlier, how, may_cascade) in &self.written {
+            let code = tables.of_write(&earlier.name, *how);
             let is_reached = match table.storage {
                 Storage::Sharded { .. } | Storage::Tenant { .. } => code.shards != Shards::None,
                 _ => code.main,
@@ -224,7 +238,7 @@ impl<'a> Parts<'a> {
             Node::UpdateStmt(_) => tables.has_cascading_keys,
             _ => true,
         };
-        self.written.push((table, may_cascade));
+        self.written.push((table, events, may_cascade));
         Ok(Some(table))
     }
 }

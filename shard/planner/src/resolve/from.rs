@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, FuncCall, JoinExpr, RangeVar};
 use synapse_shard_sql::tree::{conjuncts, function_name};
-use synapse_shard_sql::{JoinSide, Shards};
+use synapse_shard_sql::{Events, JoinSide, Shards};
 
 use super::names::{Entry, Scope, uses};
 use super::{Resolver, sees_no_shard};
@@ -45,14 +45,14 @@ impl<'a> Resolver<'a> {
     pub(super) fn target(&mut self, id: QueryId, target: &'a RangeVar, entries: &mut Vec<Entry<'a>>) -> Result<Joined> {
         let item = self.table(id, target)?;
         let table = item.table().ok_or_else(Refusal::spelling)?;
-        let footprint = self.tables.writes.get(target.relname().unwrap_or_default());
+        let events = Events::of(self.model[id].node).map_or(Events::ALL, |(_, events)| events);
+        let footprint = self.tables.of_write(target.relname().unwrap_or_default(), events);
         // A trigger that keeps to its row's shard key finds its rows in any cell.
         let is_sharded = matches!(table.storage, Storage::Sharded { .. });
-        if footprint.is_some_and(|footprint| {
-            footprint.shards == Shards::All
-                || is_sharded && footprint.main
-                || !is_sharded && footprint.shards == Shards::Own
-        }) {
+        if footprint.shards == Shards::All
+            || is_sharded && footprint.main
+            || !is_sharded && footprint.shards == Shards::Own
+        {
             return Err(self.tables.obstacle_of(&table.name).into());
         }
         Ok(self.add_item(item, target.alias(), entries))

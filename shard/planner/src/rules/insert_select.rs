@@ -18,6 +18,18 @@ use crate::planner::writes::{Target, in_each_cell};
 use crate::planner::{Planner, select_from};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Sql, column, sql};
+use crate::text::TextRange;
+
+/// The rows of an `INSERT`, once a fragment has them.
+struct NewRows {
+    fragment: usize,
+    /// Their values, from the columns of that fragment. `DEFAULT VALUES` has none.
+    outputs: Vec<Sql>,
+    /// What has given them in the client's text.
+    span: TextRange,
+    /// The column with their shard key, unless that is left to its default.
+    key: Option<usize>,
+}
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
@@ -38,7 +50,10 @@ fn plan_rows(
     table: &RelationFacts,
     (key, key_type): (&str, KeyType),
 ) -> Result<()> {
-    let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
+    let Some(&rows) = planner.model[STATEMENT].arms.first() else {
+        let row = values::default_row(planner, insert)?;
+        return divide(planner, insert, table, row, (key, key_type));
+    };
     let query = &planner.model[rows];
     values::give_types(planner, insert, table)?;
     let in_table = table.columns.iter().position(|column| column.name == key);
@@ -58,44 +73,83 @@ fn plan_rows(
         !query.is(Trait::Open),
         "only the server knows the columns of the INSERT's query",
     )
-    .map_err(|refusal| {
-        refusal.hint("Name them in the place of the *. If RETURNING has to keep their order, send INSERT … VALUES.")
-    })?;
-    let (mut fragment, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
-    let at = position.unwrap_or(query.outputs.len());
+    .map_err(|refusal| refusal.hint("Name them in the place of the *."))?;
+    let rows = NewRows {
+        fragment: planner.feed(rows)?,
+        outputs: vec![planner.outputs(rows)?],
+        span: planner.span(rows)?,
+        key: position,
+    };
+    divide(planner, insert, table, rows, (key, key_type))
+}
+
+/// One cell draws what the rows lack, and then each picks its own.
+fn divide(
+    planner: &mut Planner<'_, '_>,
+    insert: &InsertStmt,
+    table: &RelationFacts,
+    mut rows: NewRows,
+    (key, key_type): (&str, KeyType),
+) -> Result<()> {
+    let (given, is_default) = (planner.fragments[rows.fragment].columns, rows.outputs.is_empty());
     let (mut names, mut draws) = (Vec::new(), sql!["*"]);
-    if position.is_none() {
+    if rows.key.is_none() {
         let (table, of_type) = (literal(&table.sql()), key_type.sql());
         draws.push(format!(", CAST(synapse.next_key({table}) AS {of_type})"));
         names.push(quoted(key));
     }
     for id in &table.numbered(planner.placer.facts, planner.placer.tables) {
-        if inserted_position(insert, &id.name, Some(id.position)).is_none() {
-            draws.push(draw_ids(table, id, fragment));
+        if is_default || inserted_position(insert, &id.name, Some(id.position)).is_none() {
+            draws.push(draw_ids(table, id, rows.fragment));
             names.push(quoted(&id.name));
             planner.numbers.push(table.sql());
             planner.numbers.dedup();
         }
     }
+    let mut own_rows = Sql::default();
     if !names.is_empty() {
-        let drawn = query.outputs.len()..query.outputs.len() + names.len();
-        let rows = Fragment::new(select_from(draws, fragment), Site::Session, drawn.end, Strategy::Pushed);
-        fragment = planner.add_fragment(rows, &Needs::default())?;
-        drawn.for_each(|at| outputs.push(format!(", synapse_rows.{}", column(at))));
-        name_columns(planner, insert, &names.join(", "))?;
+        let drawn = given..given + names.len();
+        let with_draws = select_from(draws, rows.fragment);
+        let with_draws = Fragment::new(with_draws, Site::Session, drawn.end, Strategy::Pushed);
+        rows.fragment = planner.add_fragment(with_draws, &Needs::default())?;
+        (rows.outputs).extend(drawn.map(|at| format!("synapse_rows.{}", column(at)).into()));
+        match is_default {
+            true => own_rows.push(format!("({}) OVERRIDING SYSTEM VALUE ", names.join(", "))),
+            false => name_columns(planner, insert, &names.join(", "))?,
+        }
     }
     planner.divides_rows = true;
-    planner.offers_rows |= is_child;
-    let value = format!("synapse_rows.{}", column(at));
+    let value = format!("synapse_rows.{}", column(rows.key.unwrap_or(given)));
     let is_own = match table.parent_shard(&value, false) {
         Some(shard) => {
+            planner.offers_rows = true;
             format!("synapse.takes_row((SELECT synapse.served()), {shard}, CAST({value} AS pg_catalog.text))")
         }
         None => is_served(&value, key_type),
     };
-    let own_rows = sql![select_from(outputs, fragment), " WHERE ", is_own];
-    planner.edits.replace(span, own_rows);
+    let outputs = Sql::join(rows.outputs, ", ");
+    own_rows.push(match insert.returning_clause() {
+        Some(_) => return_places(planner, outputs, rows.fragment),
+        None => sql![select_from(outputs, rows.fragment), " WHERE "],
+    });
+    planner.edits.replace(rows.span, sql![own_rows, is_own]);
     Ok(())
+}
+
+/// Mappers match the returned rows with their objects by position. So `RETURNING` gets a last column with each row's place among
+/// those of all cells. It cannot name a column of the query, but a server inserts and returns each row before it reads the next.
+fn return_places(planner: &mut Planner<'_, '_>, outputs: Sql, fragment: usize) -> Sql {
+    let returned = ", pg_catalog.current_setting('synapse.place')";
+    planner.edits.wrap(planner.text.whole(), "", returned);
+    planner.returns_places = true;
+    sql![
+        "SELECT ",
+        outputs,
+        " FROM (",
+        select_from("*, pg_catalog.row_number() OVER () AS synapse_place", fragment),
+        ") AS synapse_rows ",
+        "WHERE pg_catalog.set_config('synapse.place', synapse_place::pg_catalog.text, true) IS NOT NULL AND "
+    ]
 }
 
 /// A further column for these rows. One cell draws all their ids, so that these ascend with the rows.

@@ -2,13 +2,17 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
-use synapse_shard_sql::tree::inserted_position;
+use synapse_shard_sql::tree::{inserted_position, offset};
 
+use super::NewRows;
 use crate::facts::{RelationFacts, Storage};
 use crate::model::STATEMENT;
+use crate::place::{Needs, Site};
+use crate::plan::{Fragment, Strategy};
 use crate::planner::Planner;
 use crate::refusal::{Refusal, Result};
 use crate::shape::Shape;
+use crate::text::TextRange;
 
 /// `None` for the rows of any other query.
 fn rows_of(insert: &InsertStmt) -> Option<Vec<Vec<Node<'_>>>> {
@@ -67,5 +71,34 @@ pub(super) fn give_types(planner: &mut Planner<'_, '_>, insert: &InsertStmt, tab
         let span = planner.text.expression(value)?;
         planner.edits.wrap(span, " CAST(", format!(" AS {}) ", column.of_type));
     }
+    match rows_of(insert).as_deref() {
+        Some([row]) if row.iter().any(|value| planner.returns_set(*value)) => make_select(planner, insert),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Only within its `INSERT` may the single row of `VALUES` call a function that returns a set.
+fn make_select(planner: &mut Planner<'_, '_>, insert: &InsertStmt) -> Result<()> {
+    let mut pieces = planner.text.pieces_at(planner.text.query(insert.select_stmt())?.start);
+    let (word, row) = pieces.next().zip(pieces.next()).ok_or_else(Refusal::spelling)?;
+    planner.edits.replace(word.start..row.start + 1, "SELECT");
+    planner.edits.replace(row.end - 1..row.end, "");
     Ok(())
+}
+
+/// The one row of `DEFAULT VALUES`.
+pub(super) fn default_row(planner: &mut Planner<'_, '_>, insert: &InsertStmt) -> Result<NewRows> {
+    let (text, table) = (planner.text, insert.relation().ok_or_else(Refusal::spelling)?);
+    let is = |piece: &TextRange, word| text.sql[piece.clone()].eq_ignore_ascii_case(word);
+    let pieces = Vec::from_iter(text.pieces_at(offset(table.location)));
+    let mut pairs = pieces.windows(2);
+    let words = pairs.find(|pair| is(&pair[0], "default") && is(&pair[1], "values"));
+    let words = words.ok_or_else(Refusal::spelling)?;
+    let row = Fragment::new("SELECT true".into(), Site::Session, 1, Strategy::Pushed);
+    Ok(NewRows {
+        fragment: planner.add_fragment(row, &Needs::default())?,
+        outputs: Vec::new(),
+        span: words[0].start..words[1].end,
+        key: None,
+    })
 }
