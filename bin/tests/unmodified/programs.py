@@ -160,9 +160,21 @@ def gitea(database: Database, home: Path, folder: Path) -> Iterator[Step]:
         return http(GITEA_PORT, method, f"/api/v1/{path}", "Basic " + base64.b64encode(b"ann:a-long-password").decode(), body)
 
     def step(name: str) -> str:
+        if name == "migrated":
+            # Its migrations from this one on can be repeated.
+            call("psql", "-h", "127.0.0.1", "-p", database.port, database.name, database.role, "-c", "UPDATE version SET version = 314")
+            call(*command, "migrate", **options)
         api("POST", "user/repos", {"name": name})
-        issue = api("POST", "repos/ann/installed/issues", {"title": name})
-        return " ".join([f"#{issue['number']}", *(it["name"] for it in api("GET", "repos/search?sort=id&order=asc")["data"])])
+        label = api("POST", f"repos/ann/{name}/labels", {"name": name, "color": "#00aabb"})
+        api("POST", f"repos/ann/{name}/issues", {"title": "labelled", "labels": [label["id"]]})
+        api("PATCH", f"repos/ann/{name}/issues/1", {"state": "closed"})
+        number = api("POST", "repos/ann/installed/issues", {"title": name})["number"]
+        api("POST", f"repos/ann/installed/issues/{number}/comments", {"body": name})
+        repositories = api("GET", "repos/search?sort=id&order=asc&limit=50")["data"]
+        closed = api("GET", "repos/issues/search?state=closed&limit=50")
+        return " ".join([f"#{number}", *(f"{it['name']}/{it['open_issues_count']}" for it in repositories),
+                         *sorted(it["labels"][-1]["name"] for it in closed),
+                         *sorted(it["body"] for it in api("GET", "repos/ann/installed/issues/comments?limit=50"))])
 
     with started(folder, [*command, "web"], **options) as process:
         until(f"Gitea answers, see {folder}", lambda: api("GET", "version"), process)

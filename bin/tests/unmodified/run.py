@@ -18,7 +18,7 @@ from pathlib import Path
 from programs import APPLICATIONS, Database, call, fetch, until
 
 SERVER_PORT, ENDPOINT_PORT = 8500, 8503
-STEPS = ["installed", "moved", "moved-again", "killed", "returned"]
+STEPS = ["installed", "moved", "moved-again", "killed", "returned", "migrated"]
 
 
 def sql(port: int, role: str, database: str, statement: str) -> None:
@@ -66,7 +66,7 @@ def main(synapsectl: str, names: list[str]) -> None:
         elif step == "returned":
             sandbox("start", "--node", "n3")
             move("n3")
-        elif step != "installed":
+        elif step.startswith("moved"):
             move("n1" if step == "moved" else "n3")
 
     # Only this server has pgvector.

@@ -27,9 +27,9 @@ BASE_PORT = 8600
 SUITES = {"activerecord": client("ruby", "../orms/active_record.rb"), "django_orm": client("python", "../orms/django_orm.py"),
           "sqlalchemy": client("python", "../orms/alchemy.py"), "typeorm_orm": client("node", "../orms/typeorm.js")}
 PROGRAMS = APPLICATIONS | SUITES | {"pgboss": client("node", "boss.js")}
-# The column of the tenant, or the one table to shard with its key.
-KEYS = {**dict.fromkeys(SUITES, "org_id"), "gitea": "repo_id", "rails": "post_id", "django": "user_id", "jdbc": "doc:id",
-        "pgvector": "item:id", "pgboss": "job:id"}
+# The column of the tenant, and tables to shard with their keys.
+KEYS = {**dict.fromkeys(SUITES, "org_id"), "gitea": "repo_id comment:issue_id", "matrix": "room_id", "rails": "post_id",
+        "django": "user_id", "jdbc": "doc:id", "pgvector": "item:id", "pgboss": "job:id"}
 ONE_CELL_MIN = 0.8
 SEVERAL_CELLS = re.compile(r'^synapse_endpoint_statements_total\{route="(?!one_cell).* (\d+)$', re.MULTILINE)
 
@@ -68,7 +68,8 @@ class Cluster:
 
     def add_cell(self) -> None:
         schema = call(self.servers / "pg_dump", "--schema-only", f"postgresql://postgres@127.0.0.1:{BASE_PORT}/app")
-        self.sql("SET synapse.ddl = cell;\n" + schema, BASE_PORT + 33, database="app?options=-csynapse.cell%3Db")
+        self.sql(f"SET synapse.ddl = cell; BEGIN;\n{schema}\nCOMMIT", BASE_PORT + 33, database="app?options=-csynapse.cell%3Db")
+        until("cell b has the schema", lambda: self.control("wait", node="b1"))
         self.control("cell", "add", "b", "--confirm")
 
     def statements_of_several_cells(self) -> int:
@@ -116,11 +117,14 @@ def play(cluster: Cluster, steps: dict[str, Step]) -> tuple[list[tuple[str, str,
     applications("installed")
     one_round()
     for name in steps:
-        cluster.shard(f"{name}_app", KEYS[name])
+        for key in KEYS[name].split():
+            cluster.shard(f"{name}_app", key)
     if "jdbc" in steps:
         # Each of its rows is a tenant, and it counts those behind an id.
         cluster.sql("COMMENT ON SEQUENCE jdbc_app.doc_id_seq IS 'synapse: exact order'")
+    print("adding cell b", flush=True)
     cluster.add_cell()
+    print("moving shards", flush=True)
     with ThreadPoolExecutor() as threads:
         moving, count = threads.submit(moves), 0
         while not moving.done():

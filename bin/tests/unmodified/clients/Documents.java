@@ -12,7 +12,15 @@ class Documents {
         var since = connection.prepareStatement("SELECT body, count(*) FROM doc WHERE id >= ? GROUP BY 1 ORDER BY 1");
         System.out.println("ready");
         for (var steps = new Scanner(System.in); steps.hasNextLine(); System.out.println()) {
-            insert.setBytes(1, steps.nextLine().getBytes());
+            var step = steps.nextLine();
+            if (step.equals("migrated")) {
+                var migration = connection.createStatement();
+                migration.execute("ALTER TABLE doc ADD size int");
+                System.out.print(migration.executeUpdate("UPDATE doc SET size = length(body)") + " ");
+                migration.execute("ALTER TABLE doc ALTER size SET NOT NULL, ALTER size SET DEFAULT 0");
+                connection.commit();
+            }
+            insert.setBytes(1, step.getBytes());
             for (int i = 0; i < 100; i++) insert.addBatch();
             insert.executeBatch();
             var keys = insert.getGeneratedKeys();
