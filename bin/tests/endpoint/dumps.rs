@@ -12,12 +12,12 @@ const APPLICATION: &str = "CREATE SCHEMA shop; CREATE TYPE shop.state AS ENUM ('
     CREATE VIEW shop.paid AS SELECT id FROM shop.orders WHERE state = 'paid'; GRANT SELECT ON shop.paid TO PUBLIC;
     INSERT INTO shop.orders VALUES (1, 'paid'); INSERT INTO shop.items VALUES (1)";
 
-fn uri(port: u16, database: &str) -> String {
+pub(crate) fn uri(port: u16, database: &str) -> String {
     format!("postgresql://app@127.0.0.1:{port}/{database}")
 }
 
 /// The output of a program that has nothing to complain of, without comments and the random key of `\restrict`.
-async fn run(program: &str, arguments: &[&str]) -> String {
+pub(crate) async fn run(program: &str, arguments: &[&str]) -> String {
     let done = Command::new(Server::Own.bin().join(program))
         .args(arguments)
         .output()

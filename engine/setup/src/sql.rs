@@ -150,6 +150,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
+    synapse.refuse_misplaced, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
     synapse.carry, synapse.inherit_turn, synapse.pause_triggers, synapse.pause_domain_checks, \

@@ -14,6 +14,7 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
+use tokio_postgres::Client;
 
 use crate::error::Error;
 use crate::host::FailoverHost;
@@ -79,6 +80,15 @@ impl CatalogReader {
         };
         reading.await.map_err(Error::Catalog)
     }
+}
+
+/// [`Tables::refused_code`](synapse_shard_sql::Tables::refused_code), by the kinds that this session sees.
+pub fn refused_code(session: &Client) -> BoxFuture<'_, Result<Vec<String>, Error>> {
+    Box::pin(async move {
+        session.batch_execute("SET jit = off").await?;
+        let [code, _] = reach::rows(session).await?;
+        Ok(routes::read(session, code, Vec::new()).await?.refused_code())
+    })
 }
 
 pub(crate) async fn types(local: &Local) -> Result<Types, Error> {

@@ -51,6 +51,7 @@ mod witness;
 mod writer;
 
 pub use branches::{BranchKeeper, Branches};
+pub use catalog::refused_code;
 pub use cells::{CellView, read_placement};
 pub use endpoints::Endpoints;
 pub use endpoints::audit::EndpointLogs;

@@ -1,6 +1,6 @@
 //! In which cells the code behind each name can run.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use synapse_shard_sql::{Broadcast, Distribution, Events, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
 
@@ -41,6 +41,8 @@ struct Found {
     /// Whether it may go on after its statement.
     opens_cursor: bool,
     seed: Seed,
+    /// The place of the function among the causes by which it may use any shard.
+    cause: Option<usize>,
 }
 
 impl Found {
@@ -72,6 +74,7 @@ impl Found {
             is_seen: self.is_seen || other.is_seen,
             opens_cursor: self.opens_cursor || other.opens_cursor,
             seed: self.seed.and(other.seed),
+            cause: self.cause.or(other.cause),
         }
     }
 
@@ -107,12 +110,16 @@ impl Sources {
     pub fn note_footprints(&self, tables: &mut Tables) {
         let (mut open, users) = (self.own_footprints(tables), self.users(tables));
         let (unread, mut footprints) = (self.unread(), HashMap::<_, [Found; Events::COUNT]>::new());
+        let causes = Vec::from_iter(BTreeMap::from_iter(tables.causes.clone()));
         while let Some(((how, name, events), mut more)) = open.pop() {
             let is_declared = how == Use::Call && self.declared.contains(name);
             if is_declared || how == Use::Call && self.proven.contains(name) {
                 more.footprint.shards = more.footprint.shards.min(Shards::Own);
                 more.footprint.has_transition_table &= !is_declared;
             }
+            let cause = causes.binary_search_by_key(&name, |(function, _)| function).ok();
+            more.cause =
+                (cause.filter(|_| how == Use::Call).or(more.cause)).filter(|_| more.footprint.shards == Shards::All);
             more.is_seen &= !(how == Use::Call && unread.contains(name));
             let each = footprints.get(&(how, name)).copied().unwrap_or_default();
             let grown = Vec::from_iter(events.places().filter(|at| each[*at].and(more) != each[*at]));
@@ -125,7 +132,7 @@ impl Sources {
         }
         let footprints =
             HashMap::from_iter((footprints.into_iter()).map(|((how, name), each)| ((how, name.to_owned()), each)));
-        conclude(&footprints, tables);
+        conclude(&footprints, &causes, tables);
         // Any dynamic SQL may fire such a trigger, which runs when nobody watches.
         let uses_all = |name: &String| tables.calls.get(name).is_some_and(|it| it.shards == Shards::All);
         if self.deferred.iter().any(uses_all) {
@@ -182,14 +189,22 @@ impl Sources {
     }
 }
 
-fn conclude(by_event: &HashMap<(Use, String), [Found; Events::COUNT]>, tables: &mut Tables) {
+fn conclude(
+    by_event: &HashMap<(Use, String), [Found; Events::COUNT]>,
+    causes: &[(String, String)],
+    tables: &mut Tables,
+) {
     let mut footprints = HashMap::new();
-    tables.writes_by_event.clear();
+    (tables.writes_by_event, tables.causes_by_event) = Default::default();
     for ((how, name), each) in by_event {
         footprints.insert(
             (*how, name.as_str()),
             each.iter().copied().fold(Found::default(), Found::and),
         );
+        if *how == Use::Write && each.iter().any(|found| found.footprint.shards == Shards::All) {
+            let cause = |found: Found| found.cause.map(|at| causes[at].1.clone());
+            tables.causes_by_event.insert(name.clone(), each.map(cause));
+        }
         if each.iter().any(|found| found.footprint != each[0].footprint) {
             (tables.writes_by_event).insert(name.clone(), each.map(|found| found.footprint));
         }

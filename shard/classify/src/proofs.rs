@@ -145,14 +145,7 @@ impl Sources {
 
     /// Notes why, if it does not.
     fn holds(&self, candidate: &Candidate<'_>, tables: &mut Tables, declared: &HashMap<String, Argument>) -> bool {
-        let (
-            Routine {
-                name,
-                tables: of_triggers,
-                ..
-            },
-            finding,
-        ) = (candidate.routine, candidate.find(tables));
+        let (name, finding) = (&candidate.routine.name, candidate.find(tables));
         let believed = BTreeSet::from_iter(tables.key_arguments(name).iter().map(|argument| argument.position));
         let Some(sql) = finding
             .contradicts
@@ -165,11 +158,7 @@ impl Sources {
             "function {name} has {}",
             &sql[..sql.floor_char_boundary(SHOWN_BYTES_MAX)]
         );
-        for name in of_triggers.iter().map(|(_, table)| table).chain([name]) {
-            tables
-                .causes
-                .extend((!self.declared.contains(&candidate.routine.name)).then(|| (name.clone(), cause.clone())));
-        }
+        (tables.causes).extend((!self.declared.contains(name)).then(|| (name.clone(), cause)));
         false
     }
 }

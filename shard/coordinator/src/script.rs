@@ -27,7 +27,9 @@ pub(crate) fn due(
         None => false,
         Some(ScriptNeed::Always) => true,
         Some(ScriptNeed::WithShards) => turn.state.has_moved_shards(),
-        Some(ScriptNeed::ByRoute) => turn.state.has_moved_shards() && is_refused(turn, &route, verdict, arguments)?,
+        // A schema change has brought its transaction to all cells, also to those without shards.
+        Some(ScriptNeed::ByRoute) if !turn.state.has_moved_shards() && turn.state.first_branch().is_none() => false,
+        Some(ScriptNeed::ByRoute) => is_refused(turn, &route, verdict, arguments)?,
     };
     Ok(route.script.clone().filter(|_| is_due))
 }

@@ -89,12 +89,14 @@ enum LastDraw {
     Row,
     /// Where that row's key or id was computed.
     Key,
-    /// Nowhere: one server would have drawn the key after another column.
+    /// Nowhere: one server would have drawn the key after another column, or each cell draws for all rows of a `COPY`.
     Both,
 }
 
 impl Splitting {
     fn of_query(verdict: &Arc<Verdict>, sql: &[u8]) -> Box<Self> {
+        let source = (verdict.route.as_ref()).and_then(|route| Some(&route.split.as_ref()?.source));
+        let draws_in_copy = source == Some(&RowSource::Copy) && verdict.session_effects.contains(&SessionEffect::Draws);
         Box::new(Splitting {
             verdict: Arc::clone(verdict),
             sql: sql.into(),
@@ -107,7 +109,7 @@ impl Splitting {
             computing: VecDeque::new(),
             ids: Vec::new(),
             drawing: None,
-            last_draw: LastDraw::Row,
+            last_draw: if draws_in_copy { LastDraw::Both } else { LastDraw::Row },
             fragments: Vec::new(),
             sent: 0,
             answered: 0,

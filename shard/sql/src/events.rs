@@ -4,6 +4,8 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::RangeVar;
 use pg_raw_parse::raw::OnConflictAction;
 
+use crate::{Distribution, Footprint, Obstacle, Shards, Tables};
+
 /// A set of `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Events(u8);
@@ -50,5 +52,64 @@ impl Default for Events {
     /// Code runs for any write, unless more is known.
     fn default() -> Self {
         Self::ALL
+    }
+}
+
+impl Tables {
+    /// The footprint of the code that such a write of a relation runs.
+    #[must_use]
+    pub fn of_write(&self, name: &str, events: Events) -> Footprint {
+        match self.writes_by_event.get(name) {
+            Some(each) => (events.places()).fold(Footprint::default(), |all, at| all.and(each[at])),
+            None => self.writes.get(name).copied().unwrap_or_default(),
+        }
+    }
+
+    /// [`Tables::obstacle_of`] for such a write.
+    #[must_use]
+    pub fn obstacle_of_write(&self, name: &str, events: Events) -> Obstacle {
+        let Some(each) = self.causes_by_event.get(name) else {
+            return self.obstacle_of(name);
+        };
+        match events.places().find_map(|at| each[at].clone()) {
+            Some(cause) => Obstacle::Body(name.to_owned(), cause),
+            None => Obstacle::Code(name.to_owned()),
+        }
+    }
+
+    /// In words: the writes and calls that their code keeps from running once other cells have shards.
+    #[must_use]
+    pub fn refused_code(&self) -> Vec<String> {
+        let verbs = [
+            ("INSERT", Events::INSERT),
+            ("UPDATE", Events::UPDATE),
+            ("DELETE", Events::DELETE),
+        ];
+        let mut all = Vec::new();
+        for (name, relations) in &self.relations {
+            let is_sharded = relations.iter().any(|it| it.distribution.sharded().is_some());
+            let has_rows = relations.iter().any(|it| it.distribution != Distribution::View);
+            for (verb, events) in verbs.into_iter().filter(|_| has_rows) {
+                let footprint = self.of_write(name, events);
+                if footprint.shards == Shards::All && (is_sharded || !self.unread.contains(name)) {
+                    all.push(format!(
+                        "{verb} on {name}: {}",
+                        self.obstacle_of_write(name, events).what()
+                    ));
+                } else if is_sharded && footprint.main {
+                    all.push(format!(
+                        "{verb} on {name} outside of main: its code notifies, or uses an unsharded table or a sequence"
+                    ));
+                }
+            }
+            let is_unreadable = is_sharded && self.reads.get(name).is_some_and(|it| it.shards == Shards::All);
+            all.extend(is_unreadable.then(|| format!("SELECT on {name}: a policy may use any shard")));
+        }
+        let is_refused = |name: &String| !self.unread.contains(name) && self.key_arguments(name).is_empty();
+        let calls = (self.calls.iter()).filter(|(name, it)| it.shards == Shards::All && is_refused(name));
+        let mut calls = Vec::from_iter(calls.map(|(name, _)| format!("{name}(): {}", self.obstacle_of(name).what())));
+        all.sort();
+        calls.sort();
+        [all, calls].concat()
     }
 }

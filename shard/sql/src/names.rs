@@ -177,7 +177,10 @@ impl Router<'_> {
     pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>, events: Events) {
         if let Some(name) = relation.and_then(RangeVar::relname) {
             self.uses_seed(self.tables.seeds.writes.get(name).copied().unwrap_or_default());
-            self.runs(name, self.tables.of_write(name, events));
+            let footprint = self.tables.of_write(name, events);
+            let is_refused = footprint.shards == Shards::All && !self.tables.unread.contains(name);
+            self.needs_all(is_refused.then(|| self.tables.obstacle_of_write(name, events)));
+            self.runs(name, footprint);
         }
     }
 

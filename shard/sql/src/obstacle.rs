@@ -78,10 +78,12 @@ impl Obstacle {
                 table or has dynamic SQL, and drop it or say in that source: -- synapse: one shard"
                 .to_owned(),
             Obstacle::Code(_) => "Write its query into the statement. If a function needs only one shard key, \
-                say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]"
+                say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]. Only a trigger of a sharded \
+                table can use sharded rows."
                 .to_owned(),
             Obstacle::Body(..) => "Compare the shard key there with an argument, or with that of NEW. If the function keeps to one \
-                key in another way, say so in its source: -- synapse: one shard [by ARGUMENT]"
+                key in another way, say so in its source: -- synapse: one shard [by ARGUMENT]. Only a trigger of a \
+                sharded table can use sharded rows."
                 .to_owned(),
             Obstacle::Copy(_) => {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."

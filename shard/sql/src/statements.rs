@@ -266,7 +266,7 @@ impl<'a> Router<'a> {
                 && truncate.behavior == DropBehavior::DROP_RESTRICT;
             let what = if is_in_main { Broadcast::None } else { Broadcast::Schema };
             self.broadcasts(what, relation.relname().unwrap_or_default());
-            self.writes(Some(relation), Events::ALL);
+            self.writes(Some(relation), Events::TRUNCATE);
         }
     }
 

@@ -93,6 +93,9 @@ pub struct Tables {
     /// [`Tables::writes`] at each of [`Events::places`], for the names where these differ.
     #[serde(deserialize_with = "if_sent")]
     pub writes_by_event: HashMap<String, [Footprint; Events::COUNT]>,
+    /// [`Tables::causes`] in the same way, for all names of which some write may use any shard.
+    #[serde(deserialize_with = "if_sent")]
+    pub causes_by_event: HashMap<String, [Option<String>; Events::COUNT]>,
 }
 
 /// The column that decides the shard of a row, if that is no plain shard key.
@@ -323,15 +326,6 @@ impl Tables {
             .flat_map(|(_, columns)| columns)
             .filter(is_in_all)
             .collect()
-    }
-
-    /// The footprint of the code that such a write of a relation runs.
-    #[must_use]
-    pub fn of_write(&self, name: &str, events: Events) -> Footprint {
-        match self.writes_by_event.get(name) {
-            Some(each) => (events.places()).fold(Footprint::default(), |all, at| all.and(each[at])),
-            None => self.writes.get(name).copied().unwrap_or_default(),
-        }
     }
 
     /// The arguments that are the shard keys of a function.

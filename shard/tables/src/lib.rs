@@ -18,6 +18,6 @@ mod proposal;
 mod sizes;
 
 pub use kinds::{Kind, TableKind, change, export, import, named, record_cell};
-pub use plan::{Obstacle, Plan, plan};
+pub use plan::{Obstacle, Plan, plan, suppose};
 pub use proposal::{Proposal, propose};
 pub use sizes::{Location, ShardSize, Sizes, locate, sizes};

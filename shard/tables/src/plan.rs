@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_context::error::Error;
 use synapse_engine_setup::HAS_CHILDREN;
 use tokio_postgres::Client;
+use tokio_postgres::error::{DbError, SqlState};
 
 use crate::kinds::json;
 use crate::{Kind, Sizes, TableKind, sizes};
@@ -43,6 +44,9 @@ pub struct Plan {
     /// Their sequences of which each cell gets a range, because they have a cache, cycle or descend.
     #[serde(default)]
     pub ranged_sequences: Vec<String>,
+    /// The writes and calls that will be refused because of their triggers and functions, once other cells have shards.
+    #[serde(default)]
+    pub refused_code: Vec<String>,
     /// The shards of all sharded tables afterwards.
     pub sizes: Sizes,
     /// Whether all nodes have the new kinds now.
@@ -63,9 +67,9 @@ pub struct Obstacle {
 /// Changes nothing, and blocks no write. After an error the session must be dropped.
 pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Plan, Error>> {
     Box::pin(async move {
-        client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
-        let write = "SELECT synapse.write_kinds($1::text::jsonb)";
-        client.execute(write, &[&json(&tables)]).await?;
+        let is_new = client.query_opt(HAS_CHILDREN, &[]).await?.is_some();
+        let misplaced = misplaced(client, if is_new { &tables } else { &[] }).await?;
+        suppose(client, &tables).await?;
         let names = Vec::from_iter(tables.iter().filter(|it| !it.by_schema).map(|it| &it.table));
         let triggers = client.query(TRIGGERS, &[&names]).await?;
         let (mut shared_sequences, mut ranged_sequences) = (Vec::new(), Vec::new());
@@ -75,11 +79,12 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
                 false => ranged_sequences.push(row.try_get(0)?),
             }
         }
-        let unique_keys = match client.query_opt(HAS_CHILDREN, &[]).await? {
-            Some(_) => client.query(UNIQUE_KEYS, &[&names]).await?,
-            None => Vec::new(),
+        let unique_keys = match is_new {
+            true => client.query(UNIQUE_KEYS, &[&names]).await?,
+            false => Vec::new(),
         };
         let mut obstacles = obstacles(client).await?;
+        obstacles.extend(misplaced);
         if client.query_opt(HAS_CELLS, &[]).await?.is_some() {
             obstacles.extend(needs_endpoint(&tables));
         }
@@ -91,12 +96,46 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             shared_sequences,
             ranged_sequences,
+            refused_code: Vec::new(),
             sizes: sizes(client).await?,
             done: false,
         };
         client.batch_execute("ROLLBACK").await?;
         Ok(plan)
     })
+}
+
+/// Begins a transaction in which the tables have these kinds. The caller rolls it back.
+pub fn suppose<'a>(client: &'a Client, tables: &'a [TableKind]) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
+        let write = "SELECT synapse.write_kinds($1::text::jsonb)";
+        client.execute(write, &[&json(tables)]).await?;
+        Ok(())
+    })
+}
+
+/// The tables whose rows would be in the wrong cell.
+async fn misplaced(client: &Client, tables: &[TableKind]) -> Result<Vec<Obstacle>, Error> {
+    let (check, mut found) = ("SELECT synapse.refuse_misplaced($1::text::jsonb)", Vec::new());
+    for table in tables {
+        let Err(error) = client.execute(check, &[&json(std::slice::from_ref(table))]).await else {
+            continue;
+        };
+        let is_refusal = |it: &&DbError| *it.code() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        let Some(refusal) = error.as_db_error().filter(is_refusal) else {
+            return Err(error.into());
+        };
+        found.push(Obstacle {
+            table: table.table.clone(),
+            why: refusal
+                .message()
+                .trim_start_matches("schema change refused: ")
+                .to_owned(),
+            hint: refusal.hint().unwrap_or_default().to_owned(),
+        });
+    }
+    Ok(found)
 }
 
 /// Only an endpoint carries a change to all cells, and the daemon has no password for one.

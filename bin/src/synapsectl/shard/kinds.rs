@@ -123,7 +123,7 @@ fn text(plan: &Plan) -> String {
         let notes = plan
             .checked_foreign_keys
             .iter()
-            .map(|key| format!("note: foreign key {key} lacks the shard key, so a trigger checks each new row\n"));
+            .map(|key| format!("note: foreign key {key} lacks the shard key, so a trigger checks that each new row refers to one of its own tenant\n"));
         let keys = plan.checked_unique_keys.iter();
         let keys = keys.map(|key| {
             format!("note: unique key {key} lacks the shard key, so each new value is looked for in all cells\n")
@@ -140,6 +140,12 @@ fn text(plan: &Plan) -> String {
             )
         });
         parts.push(notes.chain(keys).chain(order).chain(ranges).collect());
+        let refused = plan.refused_code.iter();
+        parts.push(
+            refused
+                .map(|it| format!("warning: with shards in other cells, this is refused: {it}\n"))
+                .collect(),
+        );
     }
     let obstacles = plan
         .obstacles

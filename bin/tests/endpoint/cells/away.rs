@@ -35,6 +35,9 @@ async fn the_loss_of_a_cell_stops_only_what_needs_it() {
     for sql in [SCHEMA].into_iter().chain(ROWS.split("; ")) {
         before.value(sql).await;
     }
+    // Matrix begins each of its migrations so. No cell but `main` has shards yet.
+    let migration = "Q BEGIN|Q CREATE TABLE early ()|Q COMMIT; BEGIN; DELETE FROM t|Q ROLLBACK";
+    has(&before.run(migration).await, "COMMIT BEGIN DELETE 1 ZT ROLLBACK");
     let shard = before.value("SELECT synapse.shard_of(1)").await;
     has(&cluster.shard_move("n1", &shard, "b").await, "exit 0");
     // The seventh voter is a cell that is not added. It has neither the schema nor the rows, and its name comes first.

@@ -7,23 +7,60 @@ use synapse_wal_testing::cases;
 
 use super::ids::three_cells;
 use super::routes::transcript;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Server};
+use crate::dumps::{run, uri};
 use crate::has;
 
 const SHARD: &str = "SELECT synapse.shard_table('org', 'id'), synapse.shard_table('team', 'id'), synapse.reference_table('plan'); \
     SELECT synapse.shard_table(it, 'org') FROM unnest('{project, task, late, job, tally}'::regclass[]) AS it; \
     SELECT synapse.shard_child('remark', 'task')";
+const TABLES: &str = include_str!("ordinary.sql");
+const CONTENTS: &str = "SELECT code, t.*, body, count FROM project p JOIN task t ON project = p.id JOIN remark ON task = t.id, loads \
+    ORDER BY t.id";
 const FILL: &str = "DELETE FROM job; INSERT INTO job SELECT i, 1 + i % 3 FROM generate_series(1, 120) AS i";
 
 #[tokio::test]
 async fn scripts_migrations_queues_and_writing_with_are_as_on_one_server() {
-    let cluster = three_cells(include_str!("ordinary.sql"), SHARD).await;
+    let cluster = three_cells(TABLES, SHARD).await;
     let wrong = transcript(&cluster, include_str!("ordinary.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     cases!(
         a_queue_locks_only_the_rows_that_it_gives(&cluster),
         each_job_runs_once_while_shards_move(&cluster)
     );
+    has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
+}
+
+#[tokio::test]
+async fn a_new_node_waits_for_a_view_of_all_cells_and_a_dump_replaces_sharded_tables() {
+    let mut cluster = three_cells(TABLES, SHARD).await;
+    let mut client = cluster.client("n1").await;
+    client.value("INSERT INTO remark SELECT id, title FROM task").await;
+    client
+        .value("CREATE MATERIALIZED VIEW loads AS SELECT count(*) FROM remark")
+        .await;
+    cluster.add_to("main", "n2", Server::Own).await;
+    let schema = run("pg_dump", &["--schema-only", &uri(cluster.port("n1"), "app")]).await;
+    cluster.sql_alone("n2", &schema).await;
+    cluster.until_status("n2", "warnings", "loads").await;
+    has(
+        &cluster.try_sql("n2", "TABLE loads").await.unwrap_err().to_string(),
+        "not been populated",
+    );
+    cluster.until_mode("replicate").await;
+    let mut client = cluster.client("n1").await;
+    client.value("REFRESH MATERIALIZED VIEW loads").await;
+    cluster
+        .until_value("n2", "SELECT ispopulated FROM pg_matviews", "t")
+        .await;
+    assert_eq!(cluster.number("n2", "TABLE loads").await, 12);
+
+    let (database, file) = (uri(cluster.port("n1"), "app"), cluster.dir().join("dump"));
+    let (file, before) = (file.to_str().unwrap(), client.query(CONTENTS).await);
+    run("pg_dump", &["-Fc", "-f", file, &database]).await;
+    client.value("DELETE FROM project WHERE org <> 2").await;
+    run("pg_restore", &["--clean", "-d", &database, file]).await;
+    assert_eq!(client.query(CONTENTS).await, before);
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
 }
 

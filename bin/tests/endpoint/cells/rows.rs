@@ -29,6 +29,17 @@ async fn code_runs_where_the_statements_of_its_body_would() {
     let cluster = three_cells(include_str!("code.sql"), &shard).await;
     let wrong = transcript(&cluster, include_str!("code.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let plan = cluster.ctl("n1", &["table", "shard", "queue", "--by", "name"]).await;
+    has(
+        &plan,
+        "refused: UPDATE on visit: the code behind visit may use any shard: function all_count has",
+    );
+    has(&plan, "refused: all_count(): ");
+    has(&plan, "obstacle: public.queue has had rows");
+    assert!(
+        !plan.contains("INSERT on visit") && !plan.contains("open_count"),
+        "{plan}"
+    );
 }
 
 async fn a_row_that_changes_its_cell_in_one_transaction_is_never_missed(cluster: &Cluster) {

@@ -86,7 +86,7 @@ pub(crate) async fn set_kinds(
             .hint("sharding needs [schema] changes = \"replicate\""));
     }
     let mut plan = synapse_shard_tables::plan(&client, tables).await.map_err(refusal)?;
-    plan.reasons = reasons;
+    (plan.reasons, plan.refused_code) = (reasons, refused_code(&daemon, &plan.tables).await?);
     if confirm && plan.obstacles.is_empty() {
         let changed = synapse_shard_tables::change(&client, &plan.tables).await;
         changed.map_err(refusal)?;
@@ -99,6 +99,14 @@ pub(crate) async fn set_kinds(
         plan.done = true;
     }
     Ok(Json(plan))
+}
+
+async fn refused_code(daemon: &Daemon, tables: &[TableKind]) -> Result<Vec<String>, Failure> {
+    let client = connect(daemon).await?;
+    synapse_shard_tables::suppose(&client, tables).await.map_err(refusal)?;
+    let found = synapse_engine_writer::refused_code(&client).await;
+    client.batch_execute("ROLLBACK").await.map_err(Error::from)?;
+    found.map_err(|error| Failure::unreachable(format!("failed to read the functions of the database: {error}")))
 }
 
 async fn propose(client: &Client, key: &str) -> Result<Proposal, Failure> {

@@ -65,7 +65,7 @@ $$;
 -- No change of a distribution moves a row.
 -- So where other cells serve shards, only an empty table can be sharded, and none can cease to be.
 CREATE OR REPLACE FUNCTION synapse.refuse_misplaced(p_tables jsonb) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     t record;

@@ -53,7 +53,7 @@ impl<'a> Resolver<'a> {
             || is_sharded && footprint.main
             || !is_sharded && footprint.shards == Shards::Own
         {
-            return Err(self.tables.obstacle_of(&table.name).into());
+            return Err(self.tables.obstacle_of_write(&table.name, events).into());
         }
         Ok(self.add_item(item, target.alias(), entries))
     }
