@@ -28,7 +28,7 @@ use crate::coordinator::Task;
 use crate::decide::{Held, values_of};
 use crate::dispatcher::Turn;
 use crate::{checks, claims, distributed, one_cell};
-use fragments::Fragment;
+use fragments::{Fragment, Portions};
 
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
 const RETURNED_BYTES_MAX: usize = 64 << 20;
@@ -56,7 +56,10 @@ pub(crate) struct Splitting {
     /// That server's cell, and the shards of the other cells that have still to hear of it.
     drawing: Option<(CellName, Vec<ShardSet>)>,
     last_draw: LastDraw,
+    portions: Portions,
     fragments: Vec<Fragment>,
+    /// The cells that have run [`Split::BEGIN_UPSERT`].
+    upserting: Vec<CellName>,
     /// How many fragments have been sent.
     sent: usize,
     /// How many have been answered.
@@ -110,7 +113,9 @@ impl Splitting {
             ids: Vec::new(),
             drawing: None,
             last_draw: if draws_in_copy { LastDraw::Both } else { LastDraw::Row },
+            portions: Portions::Cells,
             fragments: Vec::new(),
+            upserting: Vec::new(),
             sent: 0,
             answered: 0,
             inserted: 0,
@@ -237,17 +242,18 @@ impl Splitting {
             let reads = |fragment: &Fragment| names_last_value(&fragment.sql);
             if fragments.len() > 1 && keys::reads_and_draws(&self.verdict) && fragments.iter().any(reads) {
                 return turn.binding.refuse_statement(keys::reads_in_several_cells());
-            } else if self.verdict.session_effects.contains(&SessionEffect::Draws) && !self.keeps_order() {
+            } else if self.verdict.session_effects.contains(&SessionEffect::Draws) && self.portions != Portions::Runs {
                 // `currval` is to find what the last row has drawn.
                 fragments.sort_by_key(|fragment| fragment.rows.last() == self.keys.len().checked_sub(1).as_ref());
             }
             (self.fragments, self.step) = (fragments, SplitStep::Divided);
         }
-        if upserts::of(self.route()).is_some() {
+        if self.upsert().is_some() {
             upserts::settle(self, turn)?;
+            upserts::begin_in_cell(self, turn)?;
         }
         if let Some(fragment) = self.fragments.get(self.sent) {
-            self.begin_fragment(turn, fragment.shards, fragment.on_conflict(self.route()))?;
+            self.begin_fragment(turn, fragment.shards, self.on_conflict(fragment))?;
             let columns = if turn.exchange().is_in_query() && self.sent == 0 {
                 Columns::Shown
             } else {

@@ -184,3 +184,23 @@ impl<'a> Arguments<'a> {
         count.into_iter().chain(types).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_further_column_gets_a_format_only_where_each_has_one() {
+        let results = |asked: &[u8]| {
+            let rest = [&[0; 4], asked].concat();
+            let statement = Bound {
+                rest,
+                ..Bound::default()
+            };
+            statement.with("", &[], Results::ClientsAndText).rest.split_off(4)
+        };
+        assert_eq!(results(&[0, 0]), [0, 0]);
+        assert_eq!(results(&[0, 1, 0, 1]), [0, 1, 0, 1]);
+        assert_eq!(results(&[0, 2, 0, 1, 0, 0]), [0, 3, 0, 1, 0, 0, 0, 0]);
+    }
+}

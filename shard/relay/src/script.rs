@@ -8,12 +8,18 @@ use synapse_shard_sql::{Script, StepRole, StepTag};
 use crate::requests::{ALL_ROWS, NO_ARGUMENTS};
 use crate::spliced::with_position;
 use crate::state::SimpleQuery;
-use crate::wire::{Field, FromClient, FromServer, Request, Response, put};
+use crate::wire::{Field, FromClient, FromServer, Request, Response, data_row, put};
 use crate::{Binding, Problem, Relay, Sent, Stalled};
 
 /// A mark is a `Close` of this kind, which no server knows.
 const MARK: u8 = b'#';
-const TAGS: [StepTag; 4] = [StepTag::Own, StepTag::Hidden, StepTag::Do, StepTag::Select];
+const TAGS: [StepTag; 5] = [
+    StepTag::Own,
+    StepTag::Hidden,
+    StepTag::Do,
+    StepTag::Select,
+    StepTag::Caught,
+];
 const ROLES: [StepRole; 4] = [StepRole::Inside, StepRole::Begins, StepRole::Commits, StepRole::Ends];
 /// The statement and the portal of a script for an `Execute`. The client may still need its unnamed ones.
 const NAME: &[u8] = b"synapse_script\0";
@@ -38,6 +44,8 @@ pub(crate) struct Filter {
     /// Whether it is a `BEGIN` within a block that the driver has opened.
     hides_warning: bool,
     held: Option<Vec<u8>>,
+    /// How many columns a step with [`StepTag::Caught`] returns.
+    columns: u16,
 }
 
 impl Mark {
@@ -116,6 +124,7 @@ pub fn pass_mark(binding: &mut Binding<'_>, Mark(step): Mark) -> Sent {
         step,
         hides_warning: step.role == StepRole::Begins && relay.exchange.is_implicit,
         held: None,
+        columns: 0,
     });
     Ok(())
 }
@@ -126,6 +135,10 @@ impl Filter {
         let start = self.step.start.and_then(|start| usize::try_from(start).ok());
         match message.tag {
             FromServer::ParseComplete | FromServer::BindComplete | FromServer::CloseComplete | FromServer::NoData => {}
+            FromServer::RowDescription if self.step.tag == StepTag::Caught => {
+                self.columns = message.body.first_chunk().copied().map_or(0, u16::from_be_bytes);
+                show(message.tag, message.body);
+            }
             FromServer::RowDescription if self.step.tag != StepTag::Own => {}
             FromServer::Notice if self.hides_warning && message.field(Field::Code) == b"25001" => {}
             FromServer::Notice | FromServer::Error => {
@@ -133,7 +146,11 @@ impl Filter {
                 show(message.tag, &with_position(message, |own| Some(start? + own)));
             }
             FromServer::CommandComplete => {
+                if self.step.tag == StepTag::Caught && message.count() == 0 {
+                    show(FromServer::DataRow, &row_of_duplicate(self.columns));
+                }
                 self.held = match self.step.tag {
+                    StepTag::Caught => Some(b"SELECT 1\0".to_vec()),
                     StepTag::Own => Some(message.body.to_vec()),
                     StepTag::Hidden => None,
                     StepTag::Do => Some(b"DO\0".to_vec()),
@@ -152,4 +169,13 @@ impl Filter {
         }
         Some(self)
     }
+}
+
+/// NULLs, and in the last column what stands for the detail of the error.
+fn row_of_duplicate(columns: u16) -> Vec<u8> {
+    let (nulls, last) = (
+        [0xff; 4].repeat(columns.saturating_sub(1).into()),
+        data_row(&["Key already exists.".to_owned()]),
+    );
+    [&columns.to_be_bytes()[..], &nulls, &last[2..]].concat()
 }

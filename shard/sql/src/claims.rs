@@ -51,6 +51,8 @@ pub enum Upsert {
     Skips,
     /// `DO UPDATE`.
     Updates,
+    /// The same, and it gives such a key a value that is not the proposed one. A later row may then take the old one.
+    ChangesKey,
 }
 
 /// What a text does with the statements of `PREPARE`, whose texts only the server keeps.
@@ -103,8 +105,20 @@ impl<'a> Router<'a> {
                 .infer()
                 .is_some_and(|it| it.index_elems().iter().any(is_shard_key))
         {
-            let updates = conflict.action == OnConflictAction::ONCONFLICT_UPDATE;
-            self.route.upsert = Some(if updates { Upsert::Updates } else { Upsert::Skips });
+            let name = insert.relation().and_then(RangeVar::relname).unwrap_or_default();
+            let keys = (self.tables.checked_keys.iter()).filter_map(|all| all.get(name));
+            let columns = Vec::from_iter(keys.flatten().flat_map(|key| &key.columns));
+            let changes = |target: &ResTarget| {
+                let proposed = [Some("excluded"), target.name()];
+                let keeps =
+                    matches!(target.val(), Node::ColumnRef(it) if it.fields().iter().map(Node::as_str).eq(proposed));
+                !keeps && columns.iter().any(|column| target.name() == Some(column))
+            };
+            self.route.upsert = Some(match conflict.action {
+                OnConflictAction::ONCONFLICT_UPDATE if conflict.target_list().iter().any(changes) => Upsert::ChangesKey,
+                OnConflictAction::ONCONFLICT_UPDATE => Upsert::Updates,
+                _ => Upsert::Skips,
+            });
         }
     }
 

@@ -61,6 +61,8 @@ pub enum StepTag {
     Do,
     /// `SELECT`, with the server's number.
     Select,
+    /// `SELECT 1`. If the step returns no row, the client gets one whose last column says that its key exists.
+    Caught,
 }
 
 /// What a step does to its transaction.
@@ -82,6 +84,9 @@ impl Script {
         let (mut steps, mut need, mut seen) = (Vec::new(), ScriptNeed::ByRoute, (0, 0));
         if sql.contains(char::REPLACEMENT_CHARACTER) || tree.len() == 1 && !tree.stmts().all(may_expand) {
             return None;
+        } else if let Some(insert) = caught_insert(sql).filter(|it| tree.len() == 3 && uses_shards(it, tables)) {
+            let (steps, need) = (vec![step(&insert, StepTag::Caught)], ScriptNeed::WithShards);
+            return Some(Script { steps, need });
         }
         for statement in tree {
             let [start, length] = [statement.stmt_location, statement.stmt_len].map(offset);
@@ -146,13 +151,33 @@ fn role_of(statement: Node<'_>) -> StepRole {
     }
 }
 
+fn uses_shards(sql: &str, tables: &Tables) -> bool {
+    let route = pg_raw_parse::parse(sql).map(|tree| Route::without_script(&tree, Text { sql, literals: &[] }, tables));
+    route.is_ok_and(|route| !route.needs_no_shard())
+}
+
+/// Sequelize's `findOrCreate` runs its `INSERT` in a temporary function, only to catch a duplicate. `ON CONFLICT` does that in any cell.
+fn caught_insert(sql: &str) -> Option<String> {
+    const HANDLER: &str = " RETURNING * INTO response; EXCEPTION WHEN unique_violation THEN \
+        GET STACKED DIAGNOSTICS sequelize_caught_exception = PG_EXCEPTION_DETAIL; END $";
+    const END: &str =
+        ", testfunc.sequelize_caught_exception FROM pg_temp.testfunc(); DROP FUNCTION IF EXISTS pg_temp.testfunc()";
+    let rest = sql.strip_prefix("CREATE OR REPLACE FUNCTION pg_temp.testfunc(OUT response ")?;
+    let (insert, rest) = rest.split_once("$ BEGIN INSERT INTO ")?.1.rsplit_once(HANDLER)?;
+    let columns = rest.trim_end_matches(';').strip_suffix(END)?;
+    let columns = columns
+        .split_once("$ LANGUAGE plpgsql; SELECT ")?
+        .1
+        .replace("(testfunc.response).", "");
+    let caught = "NULL::pg_catalog.text AS sequelize_caught_exception";
+    Some(format!(
+        "INSERT INTO {insert} ON CONFLICT DO NOTHING RETURNING {columns}, {caught}"
+    ))
+}
+
 /// The steps of a statement that would use sharded rows in `main` alone.
 fn expanded(statement: Node<'_>, sql: &str, tables: &Tables) -> Option<Vec<ScriptStep>> {
-    let uses_shards = |sql: &str| {
-        let route =
-            pg_raw_parse::parse(sql).map(|tree| Route::without_script(&tree, Text { sql, literals: &[] }, tables));
-        route.is_ok_and(|route| !route.needs_no_shard())
-    };
+    let uses_shards = |sql: &str| uses_shards(sql, tables);
     match statement {
         Node::DoStmt(block) => {
             let mut steps = statements_of(block).filter(|steps| steps.iter().any(|step| uses_shards(&step.sql)))?;

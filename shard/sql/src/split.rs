@@ -1,5 +1,6 @@
 //! An `INSERT` or a `COPY` whose rows can lie in several cells. Each cell gets the client's own text, with its rows only.
 
+mod conflicts;
 mod draws;
 mod ids;
 mod sources;
@@ -7,6 +8,7 @@ mod sources;
 use std::ops::Range;
 
 use crate::pieces::{Piece, pieces};
+use crate::split::conflicts::Conflict;
 use crate::split::ids::Column;
 use crate::{Key, KeyType, literal};
 
@@ -31,6 +33,7 @@ pub struct Split {
     numbered: Vec<Column>,
     /// Whether the statement says `OVERRIDING SYSTEM VALUE`.
     overrides: bool,
+    conflict: Option<Conflict>,
     /// Where the statement's rows come from.
     pub source: RowSource,
 }

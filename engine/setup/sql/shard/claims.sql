@@ -263,3 +263,29 @@ BEGIN
                                            WHERE backend_type = 'client backend')
                 LIMIT 1000000 FOR UPDATE SKIP LOCKED));
 END $$;
+
+-- An INSERT … ON CONFLICT DO UPDATE is about to run in portions. Each has a savepoint, whose id is later than this one.
+CREATE OR REPLACE FUNCTION synapse.begin_upsert() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_before xid;
+BEGIN
+    INSERT INTO synapse.claims VALUES (NULL, 0, '', false) RETURNING xmin INTO v_before;
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' THEN
+    PERFORM synapse.note('upsert', v_before::text);
+END $$;
+
+-- Takes the xmin of a row that a portion has met. The error is PostgreSQL's own.
+CREATE OR REPLACE FUNCTION synapse.is_not_upserted(p_writer xid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF (CASE WHEN age(p_writer) < age(synapse.noted('upsert', NULL)::xid) THEN synapse.is_own_xid(p_writer) END) THEN
+        RAISE cardinality_violation USING MESSAGE = 'ON CONFLICT DO UPDATE command cannot affect row a second time',
+            HINT = 'Ensure that no rows proposed for insertion within the same command have duplicate constrained '
+                   'values.';
+    END IF;
+    RETURN true;
+END $$;

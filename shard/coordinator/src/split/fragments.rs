@@ -3,11 +3,25 @@
 use std::collections::VecDeque;
 use std::iter::repeat;
 
-use synapse_shard_map::ShardSet;
+use synapse_shard_map::{Shard, ShardSet};
 use synapse_shard_sql::{InsertRows, Redirects, RowSource, Upsert};
 
-use super::{Splitting, by_cells, upserts};
+use super::{Splitting, by_cells};
 use crate::dispatcher::Turn;
+
+/// Each run gets all the arrays of its statement.
+const RUNS_OF_ARRAYS_MAX: usize = 1_000;
+
+/// How the rows of a statement are divided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Portions {
+    /// One for each cell.
+    Cells,
+    /// The same at first. One whose row meets that of another cell is divided further.
+    Rows,
+    /// Each has neighbouring rows of one cell, so all run in their order. They can be divided too.
+    Runs,
+}
 
 /// The statement with the rows of one cell.
 #[derive(Debug)]
@@ -24,30 +38,41 @@ pub(super) struct Fragment {
 }
 
 impl Splitting {
-    /// Of two rows with one value, `DO NOTHING` has to keep the first.
-    pub(super) fn keeps_order(&self) -> bool {
-        upserts::of(self.route()) == Some(Upsert::Skips)
-    }
-
     /// The cell in use comes first. It also gets the rows without a key, and refuses them.
-    pub(super) fn divide(&self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
-        let (rows, mut cells) = (self.split().rows(&self.sql), by_cells(turn, self.shards()));
+    pub(super) fn divide(&mut self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
+        let mut cells = by_cells(turn, self.shards());
         cells.resize(cells.len().max(1), ShardSet::EMPTY);
-        let place = |row: usize| {
-            let shard = self.keys[row].0;
+        let place = |(shard, _): &(Option<Shard>, _)| {
             (shard.and_then(|shard| cells.iter().position(|shards| shards.contains(shard)))).unwrap_or(0)
         };
-        let all = Vec::from_iter(0..self.keys.len());
-        let of_cell = |at| (Vec::from_iter(all.iter().copied().filter(|row| place(*row) == at)), at);
-        let parts = match self.keeps_order() {
-            true => {
-                Vec::from_iter((all.chunk_by(|a, b| place(*a) == place(*b))).map(|run| (run.to_vec(), place(run[0]))))
-            }
-            false => (0..cells.len()).map(of_cell).collect(),
+        let (places, all) = (
+            Vec::from_iter(self.keys.iter().map(place)),
+            Vec::from_iter(0..self.keys.len()),
+        );
+        let runs = Vec::from_iter(all.chunk_by(|a, b| places[*a] == places[*b]));
+        self.portions = self.portions_for(runs.len());
+        let of_cell = |at| (Vec::from_iter(all.iter().copied().filter(|row| places[*row] == at)), at);
+        let parts = match self.portions {
+            Portions::Runs => Vec::from_iter(runs.iter().map(|run| (run.to_vec(), places[run[0]]))),
+            Portions::Cells | Portions::Rows => (0..cells.len()).map(of_cell).collect(),
         };
+        let rows = self.split().rows(&self.sql);
         let fragment =
             |(numbers, at): (Vec<usize>, usize)| self.fragment(turn, rows.as_ref(), (numbers, cells[at]), at == 0);
         parts.into_iter().map(fragment).collect()
+    }
+
+    /// Of two rows with one value, `DO NOTHING` has to keep the first.
+    fn portions_for(&self, runs: usize) -> Portions {
+        let (split, upsert) = (self.split(), self.route().upsert);
+        let needs_order = matches!(upsert, Some(Upsert::Skips | Upsert::ChangesKey)) || split.returns_some();
+        match needs_order {
+            _ if !split.goes_by_rows() || runs == 0 => Portions::Cells,
+            true if split.source == RowSource::Arrays && runs > RUNS_OF_ARRAYS_MAX => Portions::Cells,
+            true => Portions::Runs,
+            false if upsert.is_some() => Portions::Rows,
+            false => Portions::Cells,
+        }
     }
 
     /// The statement with these rows, which have these shards. The first cell takes all rows that no other takes.
@@ -64,6 +89,9 @@ impl Splitting {
                 let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
                 rows?.only(&keyed, &self.ids)
             }
+            RowSource::Arrays if self.portions != Portions::Cells => {
+                split.with_ids(split.with_rows(&self.sql, &numbers)?, &numbers, &self.ids)?
+            }
             RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy if split.child.is_some() => {
                 let rows = (0..self.keys.len()).filter(|row| numbers.binary_search(row).is_ok() != is_first);
                 split.with_ids(
@@ -77,6 +105,10 @@ impl Splitting {
                 split.with_ids(split.filtered(&self.sql, &bits, is_first)?, &numbers, &self.ids)?
             }
         };
+        let sql = match self.may_update_twice(&numbers) {
+            true => split.once_for_each_row(&sql)?,
+            false => sql,
+        };
         let allowed = Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults());
         Some(Fragment {
             sql: route.redirects.among(allowed).apply(&sql, &route.timed).sql,
@@ -89,7 +121,7 @@ impl Splitting {
     }
 }
 
-/// `ON CONFLICT` and triggers can leave rows out. Nothing says which, so the others of that cell may come too early.
+/// A trigger can leave rows out. Nothing says which, so the others of that cell may come too early.
 pub(super) fn returned(fragments: Vec<Fragment>) -> VecDeque<Vec<u8>> {
     let numbered = |fragment: Fragment| (fragment.rows.into_iter().chain(repeat(usize::MAX))).zip(fragment.returned);
     let mut all = Vec::from_iter(fragments.into_iter().flat_map(numbered));

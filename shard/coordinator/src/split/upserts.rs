@@ -3,11 +3,14 @@
 //! Each fragment runs in a savepoint. If another cell has one of its values, it is undone and halved, until a single row is left.
 //! That one runs in the other cell, whose server then finds the conflict by itself.
 
+use synapse_shard_classify::Effect;
 use synapse_shard_map::ShardSet;
-use synapse_shard_relay::Sent;
-use synapse_shard_sql::{Route, RowSource, Upsert};
+use synapse_shard_relay::{Sent, Status, commit};
+use synapse_shard_sql::{Route, Split, Upsert};
 
+use super::fragments::Portions;
 use super::{Fragment, Splitting, cannot_divide};
+use crate::broadcast;
 use crate::claims::{OnConflict, Upserted};
 use crate::coordinator::Task;
 use crate::dispatcher::Turn;
@@ -17,16 +20,27 @@ const RUNS_MAX: u8 = 4;
 
 /// `None` unless the statement can run row by row.
 pub(crate) fn of(route: &Route) -> Option<Upsert> {
-    let has_rows = matches!(route.split.as_ref()?.source, RowSource::Values(_));
-    route.upsert.filter(|_| has_rows)
+    route
+        .upsert
+        .filter(|_| route.split.as_ref().is_some_and(Split::goes_by_rows))
 }
 
-impl Fragment {
-    pub(super) fn on_conflict(&self, route: &Route) -> Option<OnConflict> {
-        of(route).map(|_| match self.meetings < RUNS_MAX {
+impl Splitting {
+    /// `None` unless this statement runs row by row.
+    pub(super) fn upsert(&self) -> Option<Upsert> {
+        of(self.route()).filter(|_| self.portions != Portions::Cells)
+    }
+
+    pub(super) fn on_conflict(&self, fragment: &Fragment) -> Option<OnConflict> {
+        self.upsert().map(|_| match fragment.meetings < RUNS_MAX {
             true => OnConflict::IsUndone,
             false => OnConflict::Fails,
         })
+    }
+
+    /// Whether two fragments could update one row, which is an error within one statement.
+    pub(super) fn may_update_twice(&self, rows: &[usize]) -> bool {
+        self.upsert().is_some_and(|upsert| upsert != Upsert::Skips) && rows.len() < self.keys.len()
     }
 }
 
@@ -55,5 +69,23 @@ pub(super) fn settle(splitting: &mut Splitting, turn: &mut Turn<'_>) -> Sent {
         return turn.binding.refuse_statement(cannot_divide());
     };
     splitting.fragments.splice(splitting.sent..splitting.sent, next);
+    Ok(())
+}
+
+/// The cell of the next fragment notes which of its rows are older than the statement.
+pub(super) fn begin_in_cell(splitting: &mut Splitting, turn: &mut Turn<'_>) -> Sent {
+    let next = splitting.fragments.get(splitting.sent);
+    let Some(fragment) = next.filter(|it| splitting.may_update_twice(&it.rows)) else {
+        return Ok(());
+    };
+    splitting.go_to(turn, fragment.shards)?;
+    if !splitting.upserting.contains(&turn.cell()) {
+        commit::runs(&mut turn.binding, Effect::Write)?;
+        if turn.exchange().block == Status::Idle {
+            broadcast::open_block(turn);
+        }
+        turn.binding.run(Split::BEGIN_UPSERT);
+        splitting.upserting.push(turn.cell());
+    }
     Ok(())
 }

@@ -4,6 +4,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
+use super::conflicts::Conflict;
 use super::ids::Column;
 use super::{Child, RowSource, Split};
 use crate::inserted::{bare_column, inserted_keys, key_position, listed, unnested};
@@ -54,6 +55,7 @@ impl Router<'_> {
                 all.into_iter().map(|column| Column::of(column, insert)).collect()
             }),
             overrides: insert.is_some_and(|insert| insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
+            conflict: insert.and_then(Conflict::of),
             position,
             source,
         })
@@ -80,7 +82,8 @@ impl Router<'_> {
                 .target_list()
                 .iter()
                 .all(|target| bare_column(target.val()).is_some());
-            let is_plain = are_bare && has_keys && has_only_rows(list.rows);
+            let returns_some = Conflict::of(insert).is_some_and(|conflict| conflict.returns_some);
+            let is_plain = are_bare && has_keys && has_only_rows(list.rows) && !returns_some;
             return is_plain.then(|| RowSource::Listed(quoted(list.name)));
         } else if rows.is_empty() {
             let has_keys = has_keys && select.target_list().len() == 1;
