@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 use synapse_engine_identity::CellName;
+use synapse_shard_map::Needs;
 use synapse_shard_relay::{End, Step};
 
 use crate::branches::ask::Failure;
@@ -34,6 +35,8 @@ pub(crate) enum Task {
     Broadcast,
     /// They search for the unique values that the last statement has claimed.
     Claims,
+    /// The next statement waits until some cell serves these shards.
+    Map(Needs),
     /// They look for the rows of the next statement.
     Locate(Wanted),
     /// They look for the parents of its new rows.
@@ -202,6 +205,7 @@ async fn carry_out(branches: &mut Branches<'_, impl Cells>, task: Task) -> Resul
         Task::Copy => copy::feed_others(branches).await,
         Task::Broadcast => broadcast::run(branches).await,
         Task::Claims => Box::pin(claims::run(branches)).await,
+        Task::Map(needs) => Box::pin(one_cell::await_map(branches, needs)).await,
         Task::Locate(wanted) => Box::pin(locate::search::run(branches, &wanted)).await,
         Task::Parents => Box::pin(parents::run(branches)).await,
         Task::EachCell(work) => each_cell::run(branches, &work).await,

@@ -2,7 +2,7 @@
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Control, Effect, SessionEffect, Verdict};
-use synapse_shard_map::{Found, Needs};
+use synapse_shard_map::{Discord, Found, Needs};
 use synapse_shard_relay::{Problem, Stalled};
 use synapse_shard_router::Target;
 
@@ -14,7 +14,8 @@ use crate::decide::Held;
 use crate::dispatcher::Turn;
 use crate::distributed::sync::Begin;
 use crate::distributed::{changes_session, rolls_back_to_savepoint, sync};
-use crate::multi_cell::{locks, snapshots};
+use crate::multi_cell::{locks, retries, snapshots};
+use crate::others::Stop;
 use crate::port::Cells;
 use crate::routing::{Isolation, Stage, shards_have_moved};
 
@@ -57,28 +58,35 @@ fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
 /// `own` is the cell of the statement alone, unless its shards are moving.
 fn place_in(turn: &mut Turn<'_>, own: Option<CellName>, needs: Needs, verdict: Option<&Verdict>) -> Result<(), Held> {
     let (here, first, can_start_over) = (turn.cell(), turn.state.first_branch(), turn.binding.can_start_over());
+    let has_written = turn.binding.relay.transaction.wrote && !turn.has_failed();
     let all = turn.routing().needs | needs;
     let (together, routing) = (turn.state.find(all), turn.routing());
     let is_isolated = routing.isolation != Isolation::ReadCommitted;
     let is_alone = first.is_none() || is_isolated && routing.distributed.is_alone();
     routing.wanted = needs;
+    let (stage, before) = (routing.stage, routing.needs);
     let cell = match (own, together) {
         (_, Found::Cell(cell)) if cell == here && first.is_none() => here,
         (_, Found::Cell(cell))
-            if cell != here && is_alone && can_start_over && (routing.stage != Stage::Answered || is_isolated) =>
+            if cell != here && is_alone && can_start_over && (stage != Stage::Answered || is_isolated) =>
         {
             return start_over_for(turn, all);
         }
         (Some(cell), _) => cell,
+        // A repeat would draw other ids. The source of these shards has drained, so it does not wait for this transaction.
+        (None, _) if has_written && !is_isolated && turn.state.find(needs) == Found::Unknown => {
+            turn.binding.drain()?;
+            return Err(turn.pause(Task::Map(needs)).into());
+        }
         (None, _) if can_start_over => {
-            let needs = if is_alone { all } else { routing.needs };
+            let needs = if is_alone { all } else { before };
             return start_over_for(turn, needs);
         }
         (None, _) => return Err(shards_have_moved().into()),
     };
     let first = first.unwrap_or(here);
     if cell != first && verdict.is_some_and(changes_session) {
-        if !can_start_over || routing.has_moved_session {
+        if !can_start_over || turn.routing().has_moved_session {
             return Err(cannot_leave(cell, first).into());
         }
         turn.binding.drain()?;
@@ -192,6 +200,19 @@ pub(crate) async fn switch(branches: &mut Branches<'_, impl Cells>, cell: CellNa
         branches.ask(&sql).await?;
     }
     branches.resume();
+    Ok(())
+}
+
+/// [`Task::Map`].
+pub(crate) async fn await_map(branches: &mut Branches<'_, impl Cells>, needs: Needs) -> Result<(), Failure> {
+    let (stop, mut outcome) = (Stop::park(branches), Ok(()));
+    while outcome.is_ok() && branches.state().find(needs) == Found::Unknown {
+        outcome = retries::wait_for(branches, Discord::Shards).await;
+    }
+    branches.attempts.snapshot_retries = None;
+    if let Some(problem) = stop.resume(branches, outcome)? {
+        branches.turn().refuse(problem);
+    }
     Ok(())
 }
 

@@ -32,6 +32,8 @@ struct Script {
     alarm: Option<Duration>,
     /// The cell of the key 2, once that has moved.
     moved: Option<CellName>,
+    /// Until then no cell serves that key.
+    arrives: Duration,
     /// The connections that were given back.
     idle: Vec<Link>,
     cost: Cost,
@@ -103,6 +105,12 @@ impl World {
         lock(&self.script).moved = Some(to);
     }
 
+    /// The same, after a moment between two cells.
+    pub(super) fn send_two(&self, to: CellName) {
+        let script = &mut *lock(&self.script);
+        (script.moved, script.arrives) = (Some(to), script.now + Duration::from_millis(1));
+    }
+
     pub(super) fn map(&self) -> Map {
         let ([b, c], moved) = (["b", "c"].map(|name| name.parse().unwrap()), lock(&self.script).moved);
         let owners = [(moved.unwrap_or(b), 2), (c, 3)];
@@ -114,12 +122,14 @@ impl World {
                     .map(|(_, key)| Key::Integer(*key).shard()),
             )
         };
+        let arrives = lock(&self.script).arrives;
+        let between = ShardSet::from_iter((self.now() < arrives).then(|| Key::Integer(2).shard()));
         let (mut map, version) = (Map::default(), Version(1 + u64::from(moved.is_some())));
         for (cell, serves) in [(CellName::MAIN, ShardSet::ALL - of(b) - of(c)), (b, of(b)), (c, of(c))] {
             map.hear(Placement {
                 cell,
                 version,
-                serves,
+                serves: serves - between,
                 moving: None,
             });
         }

@@ -75,6 +75,10 @@ impl Session {
                 put(&mut bytes, FromClient::Sync, &[]);
             }
             Some(("unseen, 2 moves to", cell)) => self.client.world.move_two(cell.parse().unwrap()),
+            Some(("2 is on its way to", cell)) => {
+                self.client.world.send_two(cell.parse().unwrap());
+                self.client.follow_map();
+            }
             _ => self.client.world.add_rule(event),
         }
         self.client.relay.receive(&bytes);
