@@ -158,7 +158,13 @@ impl Route {
             route.literals_matter = true;
             route.is_outdated |= tables.is_none();
         }
-        route.script = tables.and_then(|tables| Script::of(tree, text.sql, &route, tables).map(Arc::new));
+        // Migrations outdate the catalogue, and where their transactions end does not depend on it.
+        route.script = match tables {
+            None if tree.len() == 1 => None,
+            None => Script::of(tree, text.sql, &route, &Tables::default()),
+            Some(tables) => Script::of(tree, text.sql, &route, tables),
+        }
+        .map(Arc::new);
         route
     }
 

@@ -36,7 +36,7 @@ async fn the_loss_of_a_cell_stops_only_what_needs_it() {
         before.value(sql).await;
     }
     // Matrix begins each of its migrations so. No cell but `main` has shards yet.
-    let migration = "Q BEGIN|Q CREATE TABLE early ()|Q COMMIT; BEGIN; DELETE FROM t|Q ROLLBACK";
+    let migration = "Q BEGIN|Q CREATE TABLE early ()|Q COMMIT; BEGIN; CREATE TABLE later ()|Q COMMIT; BEGIN; DELETE FROM t|Q ROLLBACK";
     has(&before.run(migration).await, "COMMIT BEGIN DELETE 1 ZT ROLLBACK");
     let shard = before.value("SELECT synapse.shard_of(1)").await;
     has(&cluster.shard_move("n1", &shard, "b").await, "exit 0");
