@@ -28,7 +28,7 @@ SUITES = {"activerecord": client("ruby", "../orms/active_record.rb"), "django_or
           "sqlalchemy": client("python", "../orms/alchemy.py"), "typeorm_orm": client("node", "../orms/typeorm.js")}
 PROGRAMS = APPLICATIONS | SUITES | {"pgboss": client("node", "boss.js")}
 # The column of the tenant, and tables to shard with their keys.
-KEYS = {**dict.fromkeys(SUITES, "org_id"), "gitea": "repo_id comment:issue_id", "matrix": "room_id", "rails": "post_id",
+KEYS = {**dict.fromkeys(SUITES, "org_id"), "gitea": "repo_id comment:issue_id", "rails": "post_id",
         "django": "user_id", "jdbc": "doc:id", "pgvector": "item:id", "pgboss": "job:id"}
 ONE_CELL_MIN = 0.8
 SEVERAL_CELLS = re.compile(r'^synapse_endpoint_statements_total\{route="(?!one_cell).* (\d+)$', re.MULTILINE)
@@ -146,7 +146,7 @@ def play(cluster: Cluster, steps: dict[str, Step]) -> tuple[list[tuple[str, str,
     return said, in_one_cell
 
 
-def main(synapsectl: str, names: list[str]) -> None:
+def passes(synapsectl: str, names: list[str]) -> bool:
     home = Path(os.environ.get("SYNAPSE_APPLICATIONS_DIR", "/var/tmp/synapse-applications"))
     fetch(home)
     shutil.rmtree(home / "run", ignore_errors=True)
@@ -175,10 +175,13 @@ def main(synapsectl: str, names: list[str]) -> None:
     print(*wrong, f"{len(names)} programs, {len(said)} answers, {len(wrong)} differ or are errors", sep="\n")
     for name, found in in_one_cell.items():
         print(f"{name}: {sum(found)} of {len(found)} operations of one tenant have run in one cell")
-    sys.exit(1 if wrong or any(sum(it) < ONE_CELL_MIN * len(it) for it in in_one_cell.values()) else 0)
+    return not wrong and all(sum(it) >= ONE_CELL_MIN * len(it) for it in in_one_cell.values())
 
 
 if __name__ == "__main__":
     if len(sys.argv) < 2 or set(sys.argv[2:]) - set(KEYS):
         sys.exit(f"{__doc__}\nnames: {' '.join(KEYS)}")
-    main(sys.argv[1], sys.argv[2:] or list(KEYS))
+    # Gitea has tables with the names of the suites' tables, and other shard keys. Statements with such a name ask all cells.
+    groups = [[name for name in sys.argv[2:] or KEYS if (name in SUITES) == are_suites] for are_suites in (True, False)]
+    outcomes = [passes(sys.argv[1], names) for names in groups if names]
+    sys.exit(0 if all(outcomes) else 1)
