@@ -90,7 +90,8 @@ impl Splitting {
                 rows?.only(&keyed, &self.ids)
             }
             RowSource::Arrays if self.portions != Portions::Cells => {
-                split.with_ids(split.with_rows(&self.sql, &numbers)?, &numbers, &self.ids)?
+                let sql = split.with_rows(&self.sql, &numbers, self.keys.len())?;
+                split.with_ids(sql, &numbers, &self.ids)?
             }
             RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy if split.child.is_some() => {
                 let rows = (0..self.keys.len()).filter(|row| numbers.binary_search(row).is_ok() != is_first);

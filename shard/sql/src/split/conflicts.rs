@@ -52,9 +52,10 @@ impl Split {
         self.conflict.as_ref().is_some_and(|conflict| conflict.returns_some)
     }
 
-    /// An `INSERT … SELECT * FROM unnest(…)` with only these rows, counted from 0.
+    /// An `INSERT … SELECT * FROM unnest(…)` with only these of its `count` rows, counted from 0. Where other arrays are longer than
+    /// that of the keys, their rest goes with the last row.
     #[must_use]
-    pub fn with_rows(&self, sql: &[u8], rows: &[usize]) -> Option<Vec<u8>> {
+    pub fn with_rows(&self, sql: &[u8], rows: &[usize], count: usize) -> Option<Vec<u8>> {
         let all = pieces(sql, 0..sql.len())?;
         let from = all.iter().position(|piece| piece.is_word(sql, "from"))?;
         let ([.., select, star], [_, _, arrays, rest @ ..]) = all.split_at(from) else {
@@ -64,7 +65,7 @@ impl Split {
         let places = Vec::from_iter(rows.iter().map(|row| (row + 1).to_string())).join(",");
         let filter = format!(
             " WITH ORDINALITY AS synapse_rows ({names}, synapse_place) \
-             WHERE synapse_place OPERATOR(pg_catalog.=) ANY ('{{{places}}}'::pg_catalog.int8[]) "
+             WHERE LEAST(synapse_place, {count}) OPERATOR(pg_catalog.=) ANY ('{{{places}}}'::pg_catalog.int8[]) "
         );
         let (before, within, behind) = (
             &sql[..star.at.start],
