@@ -264,7 +264,7 @@ BEGIN
                 LIMIT 1000000 FOR UPDATE SKIP LOCKED));
 END $$;
 
--- An INSERT … ON CONFLICT DO UPDATE is about to run in portions. Each has a savepoint, whose id is later than this one.
+-- An ON CONFLICT DO UPDATE is about to run in portions. Each has a savepoint, whose id is later than this one.
 CREATE OR REPLACE FUNCTION synapse.begin_upsert() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
