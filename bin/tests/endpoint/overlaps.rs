@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::cluster::{Cluster, What};
+use crate::cluster::{Cluster, Server, What};
 use crate::rounds::signal;
 use crate::void::{KEYS, lose};
 use crate::{THREE, has, start_with};
@@ -41,6 +41,24 @@ impl Cluster {
         signal(sender, Signal::KILL);
         self.kill(writer, What::Postgres).await;
     }
+}
+
+/// Two members are a majority as long as the daemon of the failed server runs.
+#[tokio::test]
+async fn of_two_members_the_second_takes_over_and_no_commit_arrives_late() {
+    let mut cluster = start_with(&[Server::Own; 2], KEYS).await;
+    let [writer, other] = &cluster.by_role().await;
+    cluster.sql(writer, "INSERT INTO t VALUES (1, 0), (2, 0)").await;
+    cluster.settle().await;
+    cluster.crash_in_commit(writer).await;
+    let mut client = cluster.client(other).await;
+    client.value("UPDATE t SET v = v + 1 WHERE id = 1").await;
+    cluster.start_again(writer, What::Postgres).await;
+    cluster.until_ready().await;
+    cluster.equal(&["t"]).await;
+    let facts = "SELECT concat_ws(' ', sum(v), (SELECT count(*) FROM synapse.voided), \
+        (SELECT count(*) FROM synapse.conflict_log)) FROM t";
+    assert_eq!(cluster.value(writer, facts).await.unwrap(), "2 1 0");
 }
 
 /// The law **writes resume**.

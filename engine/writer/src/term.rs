@@ -16,8 +16,8 @@ use crate::local::Local;
 use crate::messages::PeerRequest;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// With fewer members a successor needs the old writer's seal, so there is no failover without it.
-const MEMBERS_MIN: usize = 3;
+/// A lone member has no successor. Of two, the writer's daemon can seal while its server is down with commits that it has not read.
+const MEMBERS_MIN: usize = 2;
 const INSTALLED: &str =
     "SELECT to_regproc('synapse.provisional') IS NOT NULL AND has_schema_privilege('public', 'synapse', 'USAGE')";
 
