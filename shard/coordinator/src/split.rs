@@ -260,7 +260,8 @@ impl Splitting {
                 Columns::Hidden
             };
             turn.binding.run_instead(&self.arguments(&fragment.sql), columns);
-            self.sent += 1;
+            // There can be a fragment for each row, and each is a step of the statement itself.
+            (self.sent, turn.exchange().detours) = (self.sent + 1, 0);
             return Err(Stalled);
         }
         if turn.distributed().claiming.is_due() {

@@ -115,7 +115,7 @@ pub struct Exchange {
     pub(crate) mark: usize,
     pub(crate) query: SimpleQuery,
     /// How often the message at the cursor has had to wait for something that it has asked for itself.
-    pub(crate) detours: u16,
+    pub detours: u16,
     /// The shape of a statement that was prepared for the message at the cursor.
     pub(crate) fresh: Option<Shape>,
     /// The types of the parameters of the `Bind` at the cursor, once the server has been asked for them.

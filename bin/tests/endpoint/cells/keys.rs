@@ -26,6 +26,7 @@ async fn unique_keys_hold_across_three_cells() {
         an_old_snapshot_misses_no_value(&cluster),
         of_many_clients_one_gets_each_value(&cluster),
         only_an_endpoint_and_a_role_that_may_write_can_claim(&cluster),
+        long_arrays_return_their_rows_in_order(&cluster),
         a_value_is_found_while_its_row_moves(&cluster)
     );
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
@@ -98,6 +99,19 @@ async fn only_an_endpoint_and_a_role_that_may_write_can_claim(cluster: &Cluster)
     );
     alone.value("SET ROLE clerk").await;
     has(&alone.query(&search).await, "E42501");
+}
+
+/// They change the cell with each row, and the second half is left out.
+async fn long_arrays_return_their_rows_in_order(cluster: &Cluster) {
+    let list = |of: fn(usize) -> usize| Vec::from_iter((0..1_004).map(|at| of(at).to_string())).join(",");
+    let sql = format!(
+        "INSERT INTO person (org, email) SELECT * FROM unnest('{{{}}}'::int[], '{{{}}}'::text[]) \
+         ON CONFLICT DO NOTHING RETURNING email",
+        list(|at| 1 + at % 2),
+        list(|at| at % 502)
+    );
+    let wanted = Vec::from_iter((0..502).map(|at| format!("({at})"))).join(" ");
+    has(&cluster.client("n1").await.query(&sql).await, &wanted);
 }
 
 async fn a_value_is_found_while_its_row_moves(cluster: &Cluster) {

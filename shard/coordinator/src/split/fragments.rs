@@ -9,7 +9,7 @@ use synapse_shard_sql::{InsertRows, Redirects, RowSource, Upsert};
 use super::{Splitting, by_cells};
 use crate::dispatcher::Turn;
 
-/// Each run gets all the arrays of its statement.
+/// Each run gets all the arrays of its statement. Beyond this only the order of a `RETURNING` is worth that.
 const RUNS_OF_ARRAYS_MAX: usize = 1_000;
 
 /// How the rows of a statement are divided.
@@ -68,7 +68,9 @@ impl Splitting {
         let needs_order = matches!(upsert, Some(Upsert::Skips | Upsert::ChangesKey)) || split.returns_some();
         match needs_order {
             _ if !split.goes_by_rows() || runs == 0 => Portions::Cells,
-            true if split.source == RowSource::Arrays && runs > RUNS_OF_ARRAYS_MAX => Portions::Cells,
+            true if split.source == RowSource::Arrays && runs > RUNS_OF_ARRAYS_MAX && !split.returns_some() => {
+                Portions::Cells
+            }
             true => Portions::Runs,
             false if upsert.is_some() => Portions::Rows,
             false => Portions::Cells,
