@@ -11,6 +11,7 @@ mod broadcasts;
 mod children;
 mod commits;
 mod failures;
+mod given_ids;
 mod ids;
 mod keys;
 mod migrations;

@@ -94,6 +94,10 @@ locks! {
         // Shared by a write of all cells.
         any_departure = 32,
     }
+    // Shared by a transaction that draws ids, for its own cell or for all (`shard/drawers.sql`). Each is the first of 65,536
+    // classes, which stand for sequences. The key is the lower half of the sequence's position.
+    drawer = 1_400_500_000 {}
+    drawer_for_all = 1_400_600_000 {}
 
     provisional = 1_937_337_968 {
         // Shared by a provisional transaction for as long as it can still commit (`endpoint.sql`).

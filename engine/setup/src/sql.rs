@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 29] = [
+const SHARDS: [&str; 30] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -81,6 +81,7 @@ const SHARDS: [&str; 29] = [
     include_str!("../sql/shard/views.sql"),
     include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/claims.sql"),
+    include_str!("../sql/shard/drawers.sql"),
     include_str!("../sql/shard/keys.sql"),
     include_str!("../sql/shard/lookups.sql"),
     include_str!("../sql/shard/children.sql"),

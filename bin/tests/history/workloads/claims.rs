@@ -1,4 +1,4 @@
-//! Things that only one client may get: a unique name, and a job of a queue.
+//! Things that only one client may get: a unique name, an id, and a job of a queue.
 
 use std::cell::RefCell;
 
@@ -64,6 +64,54 @@ impl Workload for Names {
     fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
         Box::pin(async move {
             let stored = stage.pairs("SELECT owner, name FROM names").await;
+            receipts::check(&self.0.borrow(), &stored)
+        })
+    }
+}
+
+/// Some clients give their rows the ids that a sequence is about to draw for the others.
+#[derive(Default)]
+pub(super) struct Badges(RefCell<Vec<Receipt>>);
+
+impl Workload for Badges {
+    fn name(&self) -> &'static str {
+        "badges"
+    }
+
+    fn tables(&self) -> String {
+        "CREATE TABLE badges (id bigserial PRIMARY KEY, owner bigint NOT NULL);".to_owned()
+    }
+
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('badges', 'owner');"
+    }
+
+    fn clients(&self) -> &'static [Port] {
+        &[Port::Writer; 2]
+    }
+
+    fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let last = self.0.borrow().iter().rev().find_map(|receipt| receipt.answer);
+            let receipt = match last.filter(|_| client.random.random_ratio(1, 3)) {
+                Some(last) => {
+                    let id = last + client.random.random_range(1..4);
+                    claim(
+                        client,
+                        "INSERT INTO badges (owner, id) VALUES ($1, $2) RETURNING id",
+                        &[id],
+                    )
+                    .await
+                }
+                None => claim(client, "INSERT INTO badges (owner) VALUES ($1) RETURNING id", &[]).await,
+            };
+            self.0.borrow_mut().push(receipt);
+        })
+    }
+
+    fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
+        Box::pin(async move {
+            let stored = stage.pairs("SELECT owner, id FROM badges").await;
             receipts::check(&self.0.borrow(), &stored)
         })
     }

@@ -68,6 +68,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         all.push(Box::new(stairs::Stairs::default()));
         all.push(Box::new(seats::Seats::default()));
         all.push(Box::new(tickets::Counter::default()));
+        all.push(Box::new(claims::Badges::default()));
     }
     all
 }

@@ -60,7 +60,11 @@ DECLARE
     v_noted    record;
     v_at       bigint;
 BEGIN
-    SELECT counts, bounds, state, upto AS lent INTO v_noted
+    SELECT counts, bounds, state, upto AS lent,
+           synapse.noted('claims', '') <> 'all'
+           AND EXISTS (SELECT FROM synapse.kinds WHERE relation = tg_relid::regclass AND key IS NOT NULL)
+               AS is_unclaimed
+      INTO v_noted
       FROM synapse.reserved LEFT JOIN synapse.loans USING (sequence) WHERE sequence = v_sequence;
     -- The first test finds a sequence that was dropped.
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
@@ -73,8 +77,12 @@ BEGIN
     ELSIF v_noted.counts = 'node' THEN
         PERFORM synapse.refuse_own_window(v_sequence);
     ELSIF v_noted.state = 'borrowed' THEN
-        PERFORM synapse.look_at_loan(v_sequence);
+        PERFORM synapse.look_at_loan(v_sequence),
+                CASE WHEN v_noted.is_unclaimed THEN synapse.announce_draws(v_sequence, false) END;
         RETURN NULL;
+    END IF;
+    IF v_noted.is_unclaimed THEN
+        PERFORM synapse.announce_draws(v_sequence, false);
     END IF;
     v_at := coalesce(pg_sequence_last_value(v_sequence), (synapse.position_of(v_sequence)).at);
     IF v_at < v_noted.lent AND v_noted.counts = 'cluster' THEN

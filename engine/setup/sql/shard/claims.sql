@@ -161,6 +161,9 @@ BEGIN
             v_all := v_all || jsonb_build_array(c.relation::regclass, c.index, c.is_new, c."values", c.digest);
         END IF;
     END LOOP;
+    IF cardinality(v_all) > 0 AND synapse.noted('claims', 'all') = 'all' THEN
+        PERFORM synapse.settle_own_draws(v_all);
+    END IF;
     PERFORM set_config(v_setting, concat(v_last), true), synapse.note('claims', NULL);
     RETURN QUERY SELECT encode(convert_to(to_jsonb(v_all)::text, getdatabaseencoding()), 'hex'),
                         synapse.surely_served(), v_last IS NOT NULL
@@ -212,7 +215,8 @@ BEGIN
         CONTINUE WHEN v_finder IS NULL;
         BEGIN
             PERFORM set_config('lock_timeout', '1ms', true) WHERE NOT p_waits;
-            PERFORM synapse.await_claimants(k.digests), synapse.show_all_rows(k.relation);
+            PERFORM synapse.await_claimants(k.digests), synapse.show_all_rows(k.relation),
+                    CASE WHEN k.digests <> '{}' THEN synapse.settle_draws(k.relation, k.index, k."values", false) END;
             -- One snapshot has the rows and the shards.
             EXECUTE format('SELECT served, at, shard FROM (SELECT $3 & synapse.surely_served()) AS s (served) '
                            'LEFT JOIN LATERAL %s ON true', replace(v_finder, '$2', 'served'))

@@ -88,6 +88,18 @@ BEGIN
     END IF;
 END $$;
 
+-- A statement has given ids. This cell draws above p_id, and main passes those that it would soon meet.
+CREATE OR REPLACE FUNCTION synapse.pass_given_id(p_sequence oid, p_id bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT synapse.has_altered(p_sequence) THEN
+        IF (synapse.ask_for_loan(p_sequence, -1, p_id, clock_timestamp())).upto IS NOT NULL THEN
+            PERFORM synapse.pass_own_ids(p_sequence, 0);
+        END IF;
+    END IF;
+END $$;
+
 -- Whether the number may stay that the session has drawn since its last look. With p_id it is asked for a row with that
 -- id, which may have been given. p_passes: main has to hear of such an id.
 CREATE OR REPLACE FUNCTION synapse.keeps_draw(p_sequence oid, p_id bigint, p_passes boolean) RETURNS boolean
@@ -175,6 +187,10 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.require_kept(ARRAY[tg_argv[0]::oid]);
+    -- The statement has given ids, as at the end of an INSERT.
+    IF tg_op = 'UPDATE' AND synapse.noted('claims', '') = 'all' AND synapse.is_borrowed(tg_argv[0]::oid) THEN
+        PERFORM synapse.pass_given_id(tg_argv[0]::oid, -9223372036854775808);
+    END IF;
     RETURN NULL;
 END $$;
 
@@ -183,11 +199,7 @@ CREATE OR REPLACE FUNCTION synapse.end_draws(p_sequence oid, p_note bigint[]) RE
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF p_note[6] IS NOT NULL AND NOT synapse.has_altered(p_sequence) THEN
-        IF (synapse.ask_for_loan(p_sequence, -1, p_note[6], clock_timestamp())).upto IS NOT NULL THEN
-            PERFORM synapse.pass_own_ids(p_sequence, 0);
-        END IF;
-    END IF;
+    PERFORM synapse.pass_given_id(p_sequence, p_note[6]) WHERE p_note[6] IS NOT NULL;
     -- COPY draws for the rows that it leaves to other cells too.
     p_note[3] := synapse.drawn_by_session(p_sequence);
     p_note[4] := pg_sequence_last_value(p_sequence);
@@ -430,9 +442,11 @@ CREATE OR REPLACE FUNCTION synapse.before_draws(p_table regclass, p_column name,
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
-    IF p_count > 0 AND NOT synapse.is_main() THEN
+    IF p_count > 0 THEN
         PERFORM synapse.require_insert(p_table);
-        PERFORM synapse.prepare_draws(sequence, p_count)
+        PERFORM CASE WHEN NOT synapse.is_main() THEN synapse.prepare_draws(sequence, p_count) END,
+                synapse.announce_draws(sequence, true),
+                CASE WHEN synapse.is_main() THEN synapse.draw_past_own_ids(sequence) END
            FROM (SELECT DISTINCT sequence FROM synapse.numbered
                   WHERE (relation, name) = (p_table::oid, p_column)) AS its;
     END IF;

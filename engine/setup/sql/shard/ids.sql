@@ -51,11 +51,15 @@ RETURNS numeric
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    v_open  oid[] := synapse.tables_of_claimants();
     v_taken numeric;
     v_last  numeric;
 BEGIN
     WHILE p_next <= p_high LOOP
         v_taken := synapse.taken(p_of, p_next, least(p_next + p_ahead, p_high), false);
+        IF v_taken IS NULL AND v_open <> '{}' THEN
+            v_taken := synapse.claimed_id(p_of, v_open, p_next, least(p_next + p_ahead, p_high));
+        END IF;
         EXIT WHEN v_taken IS NULL;
         v_last := v_taken;
         p_next := v_taken + 1;

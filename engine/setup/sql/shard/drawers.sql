@@ -1,0 +1,231 @@
+-- An id that a sequence draws is not claimed. So whoever gives a row an id sees to it that no other cell draws the same
+-- (decision 40): a sequence passes it, and its search waits for the transactions that may have drawn it.
+--
+-- No query shows the row of an open transaction. But an index scan counts each entry that it visits.
+
+-- With p_for_all the transaction draws for rows of other cells too.
+CREATE OR REPLACE FUNCTION synapse.drawer_class(p_sequence oid, p_for_all boolean) RETURNS integer
+LANGUAGE sql IMMUTABLE
+RETURN CASE WHEN p_for_all THEN {class drawer_for_all} ELSE {class drawer} END + (p_sequence::integer & 65535);
+
+-- A transaction is about to draw ids that it does not claim. Its lock says where the sequence stood.
+CREATE OR REPLACE FUNCTION synapse.announce_draws(p_sequence oid, p_for_all boolean) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_class integer := synapse.drawer_class(p_sequence, p_for_all);
+    v_at    bigint;
+BEGIN
+    IF (current_setting('synapse.drawer_' || v_class::text || '_' || p_sequence::text, true) <> '') IS NOT TRUE THEN
+        -- It may stand beyond the block, and go back for the next one.
+        v_at := least(coalesce(pg_sequence_last_value(p_sequence), (synapse.position_of(p_sequence)).at),
+                      (synapse.loan_note(p_sequence))[1]);
+        PERFORM pg_advisory_xact_lock_shared(v_class, v_at::bit(32)::integer),
+                set_config('synapse.drawer_' || v_class::text || '_' || p_sequence::text, 'on', true);
+    END IF;
+END $$;
+
+-- Waits for the transactions that may have drawn one of these ids. A null stands for any id. Those that draw only for
+-- this cell count if p_which is `all`, or if it is `running` and they are within a statement, whose row may not be in
+-- the index yet. Returns whether it has passed over one.
+CREATE OR REPLACE FUNCTION synapse.await_drawers(p_sequence oid, p_ids bigint[], p_which text) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+DECLARE
+    v_for_all  oid := synapse.drawer_class(p_sequence, true);
+    v_are_left boolean := false;
+    v_at       bigint;
+    l          record;
+BEGIN
+    PERFORM pg_stat_clear_snapshot();
+    FOR l IN SELECT classid, objid, classid = v_for_all AS is_for_all,
+                    pid IS NOT NULL AND (SELECT state !~ '^idle' FROM pg_stat_get_activity(held.pid)) IS NOT FALSE
+                        AS is_running
+               FROM pg_locks held
+              WHERE (locktype, objsubid, mode) = ('advisory', 2, 'ShareLock') AND pid IS DISTINCT FROM pg_backend_pid()
+                AND classid IN (v_for_all, synapse.drawer_class(p_sequence, false))
+    LOOP
+        v_at := (synapse.position_of(p_sequence)).at;
+        -- The lock has only the lower half of the number.
+        CONTINUE WHEN NOT EXISTS (
+            SELECT FROM unnest(p_ids) AS id
+             WHERE (id > v_at::numeric - (((v_at & 4294967295) - l.objid::bigint) & 4294967295)
+                    AND (id <= v_at OR l.is_running OR NOT l.is_for_all)) IS NOT FALSE);
+        IF l.is_for_all OR p_which = 'all' OR p_which = 'running' AND l.is_running THEN
+            PERFORM pg_advisory_xact_lock(l.classid::integer, l.objid::integer);
+        ELSE
+            v_are_left := true;
+        END IF;
+    END LOOP;
+    RETURN v_are_left;
+END $$;
+
+-- Gives up this cell's block if it has one of these ids left. A loan that main has just drawn would extend it.
+CREATE OR REPLACE FUNCTION synapse.leave_block(p_sequence oid, p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    v_at   bigint := coalesce(pg_sequence_last_value(p_sequence), (synapse.position_of(p_sequence)).at);
+    v_next bigint := (SELECT min(id) FROM unnest(p_ids) AS id WHERE id > v_at);
+    v_upto bigint;
+BEGIN
+    IF v_next IS NULL OR NOT synapse.is_borrowed(p_sequence) THEN
+        RETURN;
+    ELSIF starts_with(current_setting('transaction_isolation'), 'read ') THEN
+        v_upto := (SELECT upto FROM synapse.blocks WHERE sequence = p_sequence);
+    ELSIF NOT synapse.has_altered(p_sequence) THEN
+        v_upto := (synapse.await_loan(p_sequence, 0, -9223372036854775808)).upto;
+    END IF;
+    PERFORM synapse.await_loan(p_sequence, 0, v_upto + 1) WHERE v_next <= v_upto;
+END $$;
+
+-- Whether a key's index has one of these values for a row that this snapshot does not show.
+CREATE OR REPLACE FUNCTION synapse.has_hidden_row(p_table oid, p_index name, p_values jsonb) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET track_counts = on
+AS $$
+DECLARE
+    v_index  oid := synapse.index_named(p_table, p_index);
+    v_before bigint;
+    v_shows  boolean;
+BEGIN
+    -- The first scan takes out the entries that no snapshot needs.
+    FOR v_round IN 1 .. 2 LOOP
+        v_before := pg_stat_get_xact_tuples_returned(v_index);
+        EXECUTE format('SELECT EXISTS (SELECT FROM %s)', synapse.spell_finder(p_table, p_index))
+           INTO v_shows USING p_values, ~0::bit(256);
+        IF v_shows OR pg_stat_get_xact_tuples_returned(v_index) = v_before THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
+END $$;
+
+-- Comes before a search. When it returns, this cell draws none of these values any more, and the next snapshot shows
+-- the rows that have drawn one. p_is_own: this cell has the claiming rows, so only its draws for other cells count.
+-- The caller has to roll its locks back.
+CREATE OR REPLACE FUNCTION synapse.settle_draws(p_table oid, p_index name, p_values jsonb, p_is_own boolean)
+RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$
+DECLARE
+    v_has_snapshot boolean := NOT starts_with(current_setting('transaction_isolation'), 'read ');
+    v_which        text := CASE WHEN p_is_own THEN 'none' ELSE 'running' END;
+    v_sequence     oid;
+    v_ids          bigint[];
+    c              record;
+BEGIN
+    FOR c IN SELECT attname, array_position(indkey[:indnkeyatts - 1], attnum) - 1 AS at
+               FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
+              WHERE indexrelid = (SELECT synapse.index_named(p_table, p_index))
+                AND (atthasdef OR attidentity <> '' OR attinhcount > 0) AND atttypid <> 'uuid'::regtype
+    LOOP
+        SELECT sequence, ARRAY(SELECT CASE WHEN most IS NOT NULL THEN (it ->> c.at)::bigint END
+                                 FROM jsonb_array_elements(p_values) AS it)
+          INTO v_sequence, v_ids FROM synapse.numbered
+         WHERE (relation, name) = (coalesce(pg_partition_root(p_table)::oid, p_table), c.attname);
+        CONTINUE WHEN NOT FOUND;
+        IF NOT synapse.is_main() THEN
+            -- A statement that runs may be waiting for the very block.
+            PERFORM synapse.await_drawers(v_sequence, v_ids, v_which), synapse.leave_block(v_sequence, v_ids);
+        END IF;
+        CONTINUE WHEN NOT (synapse.await_drawers(v_sequence, v_ids, v_which) OR v_has_snapshot) OR p_is_own;
+        -- A row that has changed its cell leaves a hidden one behind.
+        CONTINUE WHEN EXISTS (SELECT FROM synapse.changed_keys
+                               WHERE writer = pg_current_xact_id_if_assigned() AND state = 'gone')
+                      OR NOT synapse.has_hidden_row(p_table, p_index, p_values);
+        PERFORM synapse.await_drawers(v_sequence, v_ids, 'all');
+        IF v_has_snapshot AND pg_stat_get_xact_tuples_deleted(p_table) = 0 THEN
+            RAISE serialization_failure USING HINT = 'Retry the transaction.',
+                MESSAGE = format('could not serialize access, because a newer row may have this value of %I', p_index);
+        END IF;
+    END LOOP;
+END $$;
+
+-- The same for a batch of claims in their own cell.
+CREATE OR REPLACE FUNCTION synapse.settle_own_draws(p_claims jsonb[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    PERFORM synapse.settle_draws((it ->> 0)::regclass, it ->> 1, jsonb_agg(it -> 3), true)
+       FROM unnest(p_claims) AS it WHERE it ->> 4 IS NOT NULL GROUP BY it ->> 0, it ->> 1;
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' THEN
+    -- The rollback has released the locks.
+END $$;
+
+-- Main is about to draw for the rows of other cells, whose indexes lack its own ids. A leap would lose currval.
+CREATE OR REPLACE FUNCTION synapse.draw_past_own_ids(p_sequence oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+DECLARE
+    v_of  synapse.counting := (SELECT c FROM synapse.counting c WHERE sequence = p_sequence);
+    v_run bigint := CASE WHEN synapse.is_shared_by_cells(p_sequence) THEN synapse.run_ahead(v_of) END;
+BEGIN
+    WHILE v_run IS NOT NULL AND nextval(p_sequence::regclass) < v_run LOOP
+    END LOOP;
+END $$;
+
+-- The tables that another open transaction has written, and that it may have given ids.
+CREATE OR REPLACE FUNCTION synapse.tables_of_claimants() RETURNS oid[]
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+BEGIN
+    RETURN ARRAY(WITH held AS MATERIALIZED (SELECT * FROM pg_locks WHERE pid IS DISTINCT FROM pg_backend_pid())
+                 SELECT DISTINCT relation FROM held
+                  WHERE mode = 'RowExclusiveLock'
+                    AND virtualtransaction IN (SELECT virtualtransaction FROM held
+                                                WHERE (locktype, classid) = ('advisory', {class claim})));
+END $$;
+
+-- Whether any row has an id from p_from to p_to, also one that is not committed.
+CREATE OR REPLACE FUNCTION synapse.has_entry(p_table regclass, p_column name, p_from bigint, p_to bigint)
+RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET track_counts = on SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_indexscan = on
+AS $$
+DECLARE
+    v_rows   refcursor;
+    v_before numeric;
+BEGIN
+    -- Planning reads indexes too.
+    OPEN v_rows FOR EXECUTE format('SELECT FROM ONLY %s WHERE %I BETWEEN $1 AND $2 ORDER BY %2$I', p_table, p_column)
+        USING p_from, p_to;
+    v_before := sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_index WHERE indrelid = p_table;
+    MOVE v_rows;
+    CLOSE v_rows;
+    RETURN sum(pg_stat_get_xact_tuples_returned(indexrelid)) > v_before FROM pg_index WHERE indrelid = p_table;
+END $$;
+
+-- As synapse.taken, for rows of these tables that may not be committed.
+CREATE OR REPLACE FUNCTION synapse.claimed_id(p_of synapse.counting, p_tables oid[], p_from numeric, p_to numeric)
+RETURNS numeric
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_last   bigint;
+    v_middle bigint;
+    v_high   bigint;
+    c        record;
+BEGIN
+    FOR c IN SELECT DISTINCT relation, name, least(p_to, most) AS upto FROM synapse.numbered
+              WHERE sequence = p_of.sequence AND relation = ANY (p_tables) AND most >= p_from AND p_of.sign > 0
+                AND indexed AND synapse.is_unique(relation, name)
+    LOOP
+        v_middle := greatest(p_from, v_last::numeric + 1);
+        v_high := c.upto;
+        -- The first scan takes out the entries that no snapshot needs.
+        CONTINUE WHEN NOT (synapse.has_entry(c.relation, c.name, v_middle, v_high)
+                           AND synapse.has_entry(c.relation, c.name, v_middle, v_high));
+        v_last := v_middle;
+        WHILE v_last < v_high LOOP
+            v_middle := v_high - (v_high - v_last) / 2;
+            IF synapse.has_entry(c.relation, c.name, v_middle, v_high) THEN
+                v_last := v_middle;
+            ELSE
+                v_high := v_middle - 1;
+            END IF;
+        END LOOP;
+    END LOOP;
+    RETURN v_last;
+END $$;
