@@ -1,7 +1,9 @@
--- An id that a sequence draws is not claimed. So whoever gives a row an id sees to it that no other cell draws the same
--- (decision 40): a sequence passes it, and its search waits for the transactions that may have drawn it.
+-- Keeps an explicit id from duplicating one that a sequence generates in another cell (decision 40).
 --
--- No query shows the row of an open transaction. But an index scan counts each entry that it visits.
+-- Generated ids skip the uniqueness check across cells, so the statement with the explicit id does the work. It waits
+-- for open transactions that may have generated the same id, and makes the sequence skip it.
+--
+-- No query returns an uncommitted row. But the index statistics count its entry when a scan visits it.
 
 -- With p_for_all the transaction draws for rows of other cells too.
 CREATE OR REPLACE FUNCTION synapse.drawer_class(p_sequence oid, p_for_all boolean) RETURNS integer
