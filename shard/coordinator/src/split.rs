@@ -236,8 +236,9 @@ impl Splitting {
             self.ask_for_times(turn)?;
         }
         if self.step == SplitStep::Timed {
-            let Some(mut fragments) = self.divide(turn) else {
-                return turn.binding.refuse_statement(cannot_divide());
+            let mut fragments = match self.divide(turn) {
+                Ok(fragments) => fragments,
+                Err(problem) => return turn.binding.refuse_statement(problem),
             };
             let reads = |fragment: &Fragment| names_last_value(&fragment.sql);
             if fragments.len() > 1 && keys::reads_and_draws(&self.verdict) && fragments.iter().any(reads) {

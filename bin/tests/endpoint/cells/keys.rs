@@ -111,7 +111,10 @@ async fn long_arrays_return_their_rows_in_order(cluster: &Cluster) {
         list(|at| at % 502)
     );
     let wanted = Vec::from_iter((0..502).map(|at| format!("({at})"))).join(" ");
-    has(&cluster.client("n1").await.query(&sql).await, &wanted);
+    let mut client = cluster.client("n1").await;
+    has(&client.query(&sql).await, &wanted);
+    let too_many = sql.replace("'{1,", &format!("'{{{}1,", "1,2,".repeat(2_000)));
+    has(&client.query(&too_many).await, "E54000");
 }
 
 async fn a_value_is_found_while_its_row_moves(cluster: &Cluster) {

@@ -4,13 +4,16 @@ use std::collections::VecDeque;
 use std::iter::repeat;
 
 use synapse_shard_map::{Shard, ShardSet};
+use synapse_shard_relay::Problem;
 use synapse_shard_sql::{InsertRows, Redirects, RowSource, Upsert};
 
-use super::{Splitting, by_cells};
+use super::{Splitting, by_cells, cannot_divide};
 use crate::dispatcher::Turn;
 
 /// Each run gets all the arrays of its statement. Beyond this only the order of a `RETURNING` is worth that.
 const RUNS_OF_ARRAYS_MAX: usize = 1_000;
+/// The time grows with the square of their number.
+const RETURNING_RUNS_MAX: usize = 5_000;
 
 /// How the rows of a statement are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +42,7 @@ pub(super) struct Fragment {
 
 impl Splitting {
     /// The cell in use comes first. It also gets the rows without a key, and refuses them.
-    pub(super) fn divide(&mut self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
+    pub(super) fn divide(&mut self, turn: &Turn<'_>) -> Result<Vec<Fragment>, Problem> {
         let mut cells = by_cells(turn, self.shards());
         cells.resize(cells.len().max(1), ShardSet::EMPTY);
         let place = |(shard, _): &(Option<Shard>, _)| {
@@ -51,6 +54,15 @@ impl Splitting {
         );
         let runs = Vec::from_iter(all.chunk_by(|a, b| places[*a] == places[*b]));
         self.portions = self.portions_for(runs.len());
+        if self.portions == Portions::Runs
+            && self.split().source == RowSource::Arrays
+            && runs.len() > RETURNING_RUNS_MAX
+        {
+            let what = format!(
+                "the arrays of this INSERT with ON CONFLICT change the cell more than {RETURNING_RUNS_MAX} times"
+            );
+            return Err(Problem::new("54000", what).hint("Sort the rows by the shard key, or send fewer at a time."));
+        }
         let of_cell = |at| (Vec::from_iter(all.iter().copied().filter(|row| places[*row] == at)), at);
         let parts = match self.portions {
             Portions::Runs => Vec::from_iter(runs.iter().map(|run| (run.to_vec(), places[run[0]]))),
@@ -59,7 +71,7 @@ impl Splitting {
         let rows = self.split().rows(&self.sql);
         let fragment =
             |(numbers, at): (Vec<usize>, usize)| self.fragment(turn, rows.as_ref(), (numbers, cells[at]), at == 0);
-        parts.into_iter().map(fragment).collect()
+        (parts.into_iter().map(fragment).collect::<Option<_>>()).ok_or_else(cannot_divide)
     }
 
     /// Of two rows with one value, `DO NOTHING` has to keep the first.
