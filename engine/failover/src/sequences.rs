@@ -20,7 +20,13 @@ pub struct Reservation {
     pub version: (u64, u64),
     /// The last reserved number, by the name of the sequence.
     pub ends: BTreeMap<String, i64>,
+    /// The ids of rows that lie far ahead of a sequence, and which it has to skip.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skips: Vec<Skip>,
 }
+
+/// The name of a sequence, and the first and the last of some ids.
+pub type Skip = (String, i64, i64);
 
 impl Reservation {
     /// Whether a writer has made it.
@@ -34,9 +40,9 @@ impl Reservation {
 ///
 /// # Errors
 /// When too few members have stored them, or another node has the lease.
-pub async fn reserve(host: &impl Host, epoch: u64, ends: BTreeMap<String, i64>) -> Result<(), Error> {
+pub async fn reserve(host: &impl Host, epoch: u64, ends: BTreeMap<String, i64>, skips: Vec<Skip>) -> Result<(), Error> {
     let version = (epoch, host.reservation().await?.version.1 + 1);
-    let reservation = Arc::new(Reservation { version, ends });
+    let reservation = Arc::new(Reservation { version, ends, skips });
     // Here first, so that a restart within the epoch uses no version twice.
     host.keep_reservation(Arc::clone(&reservation)).await?;
     let needed = half(host.members().count());

@@ -80,6 +80,11 @@ locks! {
     loan = 1_400_456_214 {}
     loan_count = 1_400_456_215 {}
     loan_proof = 1_400_456_216 {}
+    // A session asks that a sequence skip some ids (`shard/skips.sql`). The keys are the sequence, and the halves of the last
+    // id. It has a count and a digest as for a loan.
+    skip = 1_400_456_217 {}
+    skip_high = 1_400_456_218 {}
+    skip_low = 1_400_456_219 {}
 
     // The key is a shard that the transaction writes (`shard/placement.sql`).
     shard = 1_400_456_220 {

@@ -198,6 +198,13 @@ CREATE TABLE IF NOT EXISTS synapse.lent_spares (
     PRIMARY KEY (sequence, cell)
 );
 
+-- The explicit ids that lie far ahead of a sequence (shard/skips.sql). `is_reserved`: a quorum knows them.
+CREATE TABLE IF NOT EXISTS synapse.skips (
+    sequence    regclass       PRIMARY KEY,
+    ids         int8multirange NOT NULL,
+    is_reserved boolean        NOT NULL
+);
+
 -- On the writer of another cell: the block that a sequence counts in. Statements that begin after `until` need another.
 -- `asked` is when the cell has asked for the last loan that was not spare.
 CREATE TABLE IF NOT EXISTS synapse.borrowed (

@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 30] = [
+const SHARDS: [&str; 31] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -82,6 +82,7 @@ const SHARDS: [&str; 30] = [
     include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/claims.sql"),
     include_str!("../sql/shard/drawers.sql"),
+    include_str!("../sql/shard/skips.sql"),
     include_str!("../sql/shard/keys.sql"),
     include_str!("../sql/shard/lookups.sql"),
     include_str!("../sql/shard/children.sql"),
@@ -157,6 +158,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.carry, synapse.inherit_turn, synapse.pause_triggers, synapse.pause_domain_checks, \
     synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
+    synapse.is_unique, synapse.skip_own_ids, synapse.known_skips, synapse.note_skips, \
     synapse.lend, synapse.want_spares, synapse.await_spares, synapse.place_spares, synapse.plan_recalls, \
     synapse.end_recall, synapse.await_borrowers, synapse.loan_requests, synapse.take_loan, synapse.answer_borrowers, \
     synapse.end_blocks, synapse.hear_setval, synapse.wanted_spares, synapse.replace_spares, synapse.use_spare, \

@@ -73,6 +73,9 @@ pub fn run(seed: u64, setup: Setup) -> Result<Counts, Broken> {
     if world.runs(Workload::Loans) {
         world.spawn(loans::draw(Rc::clone(&world)));
     }
+    if world.runs(Workload::ExplicitIds) {
+        world.spawn(loans::explicit::insert(Rc::clone(&world)));
+    }
     world.spawn(ids::watch(Rc::clone(&world)));
     world.tasks.run_until(faults::disturb(Rc::clone(&world)));
     verdict::judge(&world);

@@ -12,6 +12,7 @@ use synapse_engine_cluster::State;
 use synapse_engine_context::idle::{Changes, next_tick};
 use synapse_engine_identity::CellName;
 use synapse_wal_retry::Failures;
+use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::node::Node;
@@ -24,6 +25,23 @@ const POLLS_MAX: u32 = 20;
 const IS_NEW: &str = "SELECT NOT EXISTS (SELECT FROM synapse.placement) AND synapse.other_cells() = '{}'";
 const BEGIN: &str = "SET synapse.ddl = replicate; SET lock_timeout = '10s'; RESET session_replication_role; \
     SELECT synapse.change_kinds('[{\"lends\": true}]')";
+const SEQUENCES_OF_IDS: &str = "SELECT ARRAY(SELECT DISTINCT sequence FROM synapse.id_columns)";
+
+/// Shards are about to leave. When it returns, this cell's sequences skip the ids of its rows that lie ahead of them.
+pub(crate) async fn skip_own_ids(node: &Node) -> Result<(), Error> {
+    if lends(node).await?.is_none() {
+        return Ok(());
+    }
+    let session = node.session().await?;
+    let sequences: Vec<u32> = session.query_typed_one(SEQUENCES_OF_IDS, &[]).await?.try_get(0)?;
+    // Each transaction locks the tables of one.
+    for sequence in sequences {
+        let sql = "SELECT synapse.skip_own_ids($1)";
+        session.execute_typed(sql, &[(&sequence, Type::OID)]).await?;
+    }
+    node.keep(session);
+    Ok(())
+}
 
 /// Whether `main` lends. `None` if this node's database is too old to know.
 async fn lends(node: &Node) -> Result<Option<bool>, Error> {

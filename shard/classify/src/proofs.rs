@@ -55,6 +55,8 @@ struct Finding<'a> {
     /// The first that does have another key.
     contradicts: Option<&'a str>,
     claims: Claims,
+    /// The first that may give a unique key a value which needs a search.
+    claiming: Option<&'a str>,
 }
 
 impl Sources {
@@ -147,9 +149,12 @@ impl Sources {
     fn holds(&self, candidate: &Candidate<'_>, tables: &mut Tables, declared: &HashMap<String, Argument>) -> bool {
         let (name, finding) = (&candidate.routine.name, candidate.find(tables));
         let believed = BTreeSet::from_iter(tables.key_arguments(name).iter().map(|argument| argument.position));
+        // No cell searches for the unique values of a deferred trigger.
+        let unchecked = finding.claiming.filter(|_| self.deferred.contains(name));
         let Some(sql) = finding
             .contradicts
             .or(finding.unproven)
+            .or(unchecked)
             .filter(|_| !declared.contains_key(name))
         else {
             return finding.inputs.is_subset(&believed);
@@ -186,6 +191,9 @@ impl Candidate<'_> {
             });
             let route = located.map_or(&route, |located| &located.route);
             finding.claims = finding.claims.max(route.claims);
+            if route.claims >= Claims::Given {
+                finding.claiming.get_or_insert(sql);
+            }
             if route.obstacle.is_some() || !route.tenants.names.is_empty() {
                 finding.unproven.get_or_insert(sql);
             }

@@ -7,23 +7,23 @@ use std::collections::BTreeSet;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Effect, Verdict};
-use synapse_shard_map::{Shard, ShardSet, find_claimed};
+use synapse_shard_map::{Shard, ShardSet};
 use synapse_shard_relay::{Bound, Keep, Problem, Status};
 use synapse_shard_router::Schema;
 use synapse_shard_sql::Claims;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
-use crate::claims::search::Search;
+use crate::claims::search::{Batch, Ids, Search};
 use crate::departures::Forecast;
 use crate::dispatcher::Turn;
 use crate::distributed::Distributed;
-use crate::others::Stop;
+use crate::others::{Stop, kept};
 use crate::port::{Cells, Connection, Node, YIELDED};
 use crate::split::parents;
-use crate::{broadcast, departures};
+use crate::{admission, broadcast, departures};
 
-const TAKE: &str = "SELECT * FROM synapse.take_claims()";
+const TAKE: &str = "SELECT * FROM synapse.take_claims($1)";
 const LET_DEPART: &str = "SELECT pg_catalog.set_config('synapse.ddl_claims', 'all', true), \
     pg_catalog.set_config('synapse.ddl_departures', 'on', true)";
 const SAVE: &str = "SAVEPOINT synapse_upsert";
@@ -208,28 +208,50 @@ async fn search_for(branches: &mut Branches<'_, impl Cells>, cell: CellName) -> 
     // A server of version 0.2.0 has noted none.
     let mut has_more = branches.connections.get(cell)?.node().proves_order();
     while has_more {
-        branches.put(cell, &Bound::of(TAKE, &[]))?;
-        let taken = branches.answer(cell, Keep::Values).await?.rows.pop();
-        let Some([Some(batch), Some(own), Some(more)]) = taken.as_deref() else {
+        let Some(batch) = take(branches, cell).await? else {
             break;
         };
-        let own = ShardSet::of_bits(own);
-        let mut search = Search::new(branches, batch, on_conflict);
-        let found = match find_claimed(&mut search, own).await {
+        let mut search = Search::new(branches, &batch, on_conflict);
+        let found = match search.find().await {
             Err(Failure::Refused(problem)) if problem.code == YIELDED => {
                 give_way(search.branches, cell, on_conflict).await?;
                 search.yields = false;
-                let found = find_claimed(&mut search, own).await?;
-                return Ok(found.map_or(Upserted::GaveWay, Upserted::Meets));
+                return Ok(search.find().await?.map_or(Upserted::GaveWay, Upserted::Meets));
             }
             found => found?,
         };
         if let Some(shard) = found {
             return Ok(Upserted::Meets(shard));
         }
-        has_more = more == "t";
+        has_more = batch.has_more;
     }
     Ok(Upserted::Stands)
+}
+
+async fn take(branches: &mut Branches<'_, impl Cells>, cell: CellName) -> Result<Option<Batch>, Failure> {
+    branches.put(cell, &kept(TAKE, &[b""]))?;
+    let Some(mut row) = branches.answer(cell, Keep::Values).await?.rows.pop() else {
+        return Ok(None);
+    };
+    let is_hidden = row.first() == Some(&None);
+    if is_hidden {
+        row = admission::ask_with_word(branches, cell, TAKE).await?;
+    }
+    let Ok([Some(claims), Some(own), Some(more), is_ahead]) = <[_; 4]>::try_from(row) else {
+        return Err(Failure::Lost);
+    };
+    Ok(Some(Batch {
+        cell,
+        claims,
+        own: ShardSet::of_bits(&own),
+        has_more: more == "t",
+        ids: match is_ahead.as_deref() {
+            None => Ids::None,
+            Some("t") => Ids::Ahead,
+            Some(_) => Ids::Passed,
+        },
+        is_hidden,
+    }))
 }
 
 /// Two statements wait for each other's claims. This one drops its own, so that the other one comes first.

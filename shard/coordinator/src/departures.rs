@@ -6,15 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::digest::{SHA256, digest};
 use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_map::{Discord, Found, Needs, Shard, ShardSet};
 use synapse_shard_relay::wire::{Field, Response};
-use synapse_shard_relay::{Bound, Keep, Problem, Row, Sent, Status};
+use synapse_shard_relay::{Bound, Keep, Problem, Sent, Status};
 use synapse_shard_router::{Decision, Values};
 use synapse_shard_sql::{Broadcast, NewKeys, Route};
-use synapse_shard_twophase::WriterRequest;
 
+use crate::admission::{ask_admitted, ask_with_word};
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
 use crate::dispatcher::Turn;
@@ -22,7 +21,7 @@ use crate::distributed::sync::Begin;
 use crate::multi_cell::snapshots::{believe_map, serving};
 use crate::multi_cell::{locks, retries};
 use crate::others::kept;
-use crate::port::{Cells, Connection, Host, Node, WriterAnswer};
+use crate::port::{Cells, Connection, Node};
 
 /// How the refusal of `synapse.change_key` begins.
 const WOULD_LEAVE: &[u8] = b"a row would leave its cell";
@@ -141,11 +140,7 @@ pub(crate) async fn deliver(branches: &mut Branches<'_, impl Cells>) -> Result<B
         while branches.connections.get(cell)?.node().proves_order() && is_true(branches, cell, HAS_ANY).await? {
             branches.distributed().departures.involved.insert(cell);
             branches.read_first(Begin::Plain).await?;
-            let word = format!("{:032x}", branches.host.random());
-            let taken = ask_admitted(branches, cell, TAKE, &[&word]).await;
-            // The client may have seen the word in a message of its server.
-            admit(branches, cell, [0; 32]).await?;
-            let [Some(batch), Some(shards)] = &taken?[..] else {
+            let [Some(batch), Some(shards)] = &ask_with_word(branches, cell, TAKE).await?[..] else {
                 return Err(Failure::Lost);
             };
             let shards = elements(shards).map(|shard| shard.parse().ok().map(Shard));
@@ -202,36 +197,6 @@ async fn offer(
             return Err(branches.release_for_retry().await);
         }
     }
-}
-
-/// The row of a query whose first value the cell's writer has to admit.
-async fn ask_admitted(
-    branches: &mut Branches<'_, impl Cells>,
-    cell: CellName,
-    sql: &str,
-    values: &[&str],
-) -> Result<Row, Failure> {
-    let mut sum = [0; 32];
-    sum.copy_from_slice(digest(&SHA256, values[0].as_bytes()).as_ref());
-    admit(branches, cell, sum).await?;
-    branches.put(
-        cell,
-        &kept(sql, &Vec::from_iter(values.iter().map(|value| value.as_bytes()))),
-    )?;
-    branches
-        .answer(cell, Keep::Values)
-        .await?
-        .rows
-        .pop()
-        .ok_or(Failure::Lost)
-}
-
-/// It takes the place of what was admitted for that branch before.
-async fn admit(branches: &mut Branches<'_, impl Cells>, cell: CellName, sum: [u8; 32]) -> Result<(), Failure> {
-    let branch = branches.connections.get(cell)?;
-    let (node, request) = (branch.node().clone(), WriterRequest::Admit(sum, branch.pid()));
-    let is_admitted = node.ask(request).await == Some(WriterAnswer::Whether(true));
-    is_admitted.then_some(()).ok_or(Failure::Lost)
 }
 
 async fn is_true(branches: &mut Branches<'_, impl Cells>, cell: CellName, sql: &str) -> Result<bool, Failure> {

@@ -29,6 +29,7 @@
     reason = "most kinds of messages are passed on unread"
 )]
 
+mod admission;
 mod answers;
 mod branches;
 mod broadcast;

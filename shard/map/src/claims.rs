@@ -47,3 +47,48 @@ pub async fn find_claimed<H: Searching>(host: &mut H, own: ShardSet) -> Result<O
     }
     Ok(None)
 }
+
+/// The same, if the values are explicit ids of a sequence that the cells share.
+pub trait SearchingIds: Searching {
+    /// As [`Searching::search`], in these cells, also if they serve no shard. Each first stops generating the ids, and waits
+    /// for its transactions that may have generated one. The cell with the claims has done so already. It is left out, unless
+    /// `main` could still lend it one of the ids then.
+    fn search_in(
+        &mut self,
+        cells: LoanRole,
+        shards: ShardSet,
+    ) -> impl Future<Output = Result<Vec<Sighting>, Self::Error>>;
+}
+
+/// What cells do with the numbers of sequences.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoanRole {
+    /// `main`.
+    Lends,
+    /// All others.
+    Borrows,
+}
+
+/// [`find_claimed`] for such ids. Those that a sequence generates get no search of their own.
+///
+/// `main` has to stop lending an id before the others look into their blocks. And any cell can generate the id of another
+/// cell's row, so that one has to look again afterwards.
+///
+/// # Errors
+/// When the host fails. The statement must not stand then.
+pub async fn find_explicit_id<H: SearchingIds>(host: &mut H, own: ShardSet) -> Result<Option<Shard>, H::Error> {
+    let (others, mut all) = (ShardSet::ALL - own, Vec::new());
+    for role in [LoanRole::Lends, LoanRole::Borrows] {
+        for sighting in host.search_in(role, others).await? {
+            match sighting {
+                Sighting::Free(shards) => all.push(shards),
+                Sighting::Taken(shard) => return Ok(Some(shard)),
+            }
+        }
+    }
+    if all == [others] {
+        Ok(None)
+    } else {
+        find_claimed(host, own).await
+    }
+}

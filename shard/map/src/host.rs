@@ -34,6 +34,8 @@ pub trait Host {
     /// Has each member apply the placement, refuse writes under earlier versions, and end its open writes of these shards.
     /// Then applies those writes here. False if that takes too long for a pause.
     fn drain(&self, version: Version, shards: ShardSet) -> impl Future<Output = Result<bool, Self::Error>>;
+    /// Has the cell's sequences skip the explicit ids of its rows. Its index will not refuse them any more.
+    fn skip_ids(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// [`Borrower::before_giving`](crate::Borrower::before_giving), in a cell that borrows.
     fn report_ids(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// [`Borrower::before_taking`](crate::Borrower::before_taking), in such a cell.

@@ -41,7 +41,7 @@ mod target;
 mod whole;
 
 pub use balance::{Layout, Planned, Usage};
-pub use claims::{Searching, Sighting, find_claimed};
+pub use claims::{LoanRole, Searching, SearchingIds, Sighting, find_claimed, find_explicit_id};
 pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};

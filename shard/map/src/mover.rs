@@ -40,6 +40,7 @@ impl<'h, H: Host> Mover<'h, H> {
         let mut now = before.begin(shard_move)?;
         host.replace(before.version, &now).await?;
         host.ask(target, Request::Begin(shard_move)).await?;
+        host.skip_ids().await?;
 
         let mut stream = host.open(shards).await?;
         self.forward(&shard_move, &mut stream).await?;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::list::CastNodeList;
-use pg_raw_parse::nodes::{CopyStmt, InsertStmt, RangeVar, ResTarget};
+use pg_raw_parse::nodes::{CopyStmt, FuncCall, InsertStmt, RangeVar, ResTarget};
 use pg_raw_parse::raw::OnConflictAction;
 use serde::{Deserialize, Serialize};
 
@@ -24,10 +24,33 @@ pub type CheckedKeys = HashMap<String, Vec<CheckedKey>>;
 pub struct CheckedKey {
     /// The columns that it reads.
     pub columns: Vec<String>,
-    /// One whose default is never the same, with its place in an `INSERT` that names no columns, from 0.
-    pub drawn: Option<(String, usize)>,
+    /// One that the server fills.
+    pub drawn: Option<Generated>,
     /// Whether a trigger or a generated column may give it a value that the statement does not show.
     pub is_computed: bool,
+}
+
+/// A column of such a key whose default is a new `uuid`, or calls `nextval`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Generated {
+    /// Its name.
+    pub column: String,
+    /// Its place in an `INSERT` that names no columns, from 0.
+    pub position: usize,
+    /// The bare name of the sequence whose numbers it gets.
+    pub sequence: Option<String>,
+    /// Whether the default may give a value that a row has. Each one needs a search then.
+    pub may_repeat: bool,
+}
+
+impl Generated {
+    fn is_given_by(&self, insert: &InsertStmt) -> bool {
+        let is_default = |call: &FuncCall| match (function_name(call), &self.sequence) {
+            ("nextval", Some(sequence)) => call.args().iter().all(|it| names_sequence(it, sequence)),
+            (name, _) => is_drawing(call) && name != "nextval",
+        };
+        self.may_repeat || gives(insert, &self.column, self.position, is_default)
+    }
 }
 
 /// Which keys a text has to claim. Each includes the one before.
@@ -86,7 +109,7 @@ impl<'a> Router<'a> {
     }
 
     pub(crate) fn claims_inserted(&mut self, insert: &InsertStmt) {
-        let sets = |key: &CheckedKey| key.drawn.as_ref().is_none_or(|(name, at)| gives(insert, name, *at));
+        let sets = |key: &CheckedKey| key.drawn.as_ref().is_none_or(|it| it.is_given_by(insert));
         let (claims, Some(conflict)) = (self.claims(insert.relation(), sets), insert.on_conflict_clause()) else {
             return;
         };
@@ -130,7 +153,8 @@ impl<'a> Router<'a> {
     pub(crate) fn claims_copied(&mut self, copy: &CopyStmt) {
         let has = |name: &str| copy.attlist().is_empty() || copy.attlist().iter().any(|it| it.as_str() == Some(name));
         let relation = copy.relation().filter(|_| copy.is_from);
-        self.claims(relation, |key| key.drawn.as_ref().is_none_or(|(name, _)| has(name)));
+        let is_given = |drawn: &Generated| drawn.may_repeat || has(&drawn.column);
+        self.claims(relation, |key| key.drawn.as_ref().is_none_or(is_given));
         self.offers_rows(relation);
     }
 
@@ -159,15 +183,33 @@ impl<'a> Router<'a> {
     }
 }
 
+pub(crate) fn is_drawing(call: &FuncCall) -> bool {
+    DRAWING.contains(&function_name(call))
+}
+
+/// Whether the argument of `nextval` is a constant with this bare name, with or without a schema.
+fn names_sequence(argument: Node<'_>, sequence: &str) -> bool {
+    let is_name = |text: &str| {
+        let name = text.rsplit('.').next().unwrap_or(text);
+        let quoted = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+        quoted.map_or_else(|| name.to_ascii_lowercase() == sequence, |name| name == sequence)
+    };
+    match argument {
+        Node::TypeCast(cast) => names_sequence(cast.arg(), sequence),
+        Node::A_Const(constant) => constant.val().is_some_and(|it| it.string_value().is_some_and(is_name)),
+        _ => false,
+    }
+}
+
 /// Whether some row may have a value of the client's for this column, which is the table's `at`th.
-pub(crate) fn gives(insert: &InsertStmt, name: &str, at: usize) -> bool {
+pub(crate) fn gives(insert: &InsertStmt, name: &str, at: usize, is_default: impl Fn(&FuncCall) -> bool) -> bool {
     let at = inserted_position(insert, name, Some(at));
     let (Some(at), Node::SelectStmt(rows)) = (at, insert.select_stmt()) else {
         return false;
     };
     column(rows, at).into_iter().any(|value| match value {
         Some(Node::SetToDefault(_)) => false,
-        Some(Node::FuncCall(call)) => !DRAWING.contains(&function_name(call)),
+        Some(Node::FuncCall(call)) => !is_default(call),
         Some(_) => true,
         None => rows.values_lists().is_empty() || !insert.cols().is_empty(),
     })

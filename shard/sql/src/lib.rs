@@ -43,7 +43,7 @@ pub mod tree;
 mod upsert;
 
 pub use broadcast::Broadcast;
-pub use claims::{ByName, CheckedKey, CheckedKeys, Claims, Upsert};
+pub use claims::{ByName, CheckedKey, CheckedKeys, Claims, Generated, Upsert};
 pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use events::Events;
 pub use keys::{Key, Origin, Text, Value, Variables};

@@ -6,7 +6,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 
-use crate::claims::gives;
+use crate::claims::{gives, is_drawing};
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::{Obstacle, UniqueKey};
@@ -32,7 +32,11 @@ impl Router<'_> {
                     || key.columns.iter().all(|(name, _)| is_named(name)) && !is_named(&table.key)
             })
         };
-        let is_given = |key: &UniqueKey| key.columns.iter().all(|(name, at)| gives(insert, name, *at));
+        let is_given = |key: &UniqueKey| {
+            key.columns
+                .iter()
+                .all(|(name, at)| gives(insert, name, *at, is_drawing))
+        };
         if let Some(key) = table.keys_of_cells.iter().find(|key| is_arbiter(key) && is_given(key)) {
             let obstacle = Obstacle::Upsert(key.name.clone(), table.key.clone());
             self.needs_all(Some(obstacle.clone()));

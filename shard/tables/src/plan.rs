@@ -20,7 +20,9 @@ const TRIGGERS: &str = "SELECT DISTINCT format('%I of %s', conname, root) FROM s
 const SEQUENCES: &str = "SELECT DISTINCT sequence::regclass::text, seqincrement > 0 AND seqcache = 1 AND NOT seqcycle \
     FROM synapse.numbered JOIN pg_sequence ON seqrelid = sequence WHERE relation = ANY ($1::text[]::regclass[]) ORDER BY 1";
 const UNIQUE_KEYS: &str = "SELECT format('%I of %s', index_name, root::regclass) FROM synapse.checked_keys \
-    WHERE relation = ANY ($1::text[]::regclass[]) AND drawn IS NULL ORDER BY 1";
+    WHERE relation = ANY ($1::text[]::regclass[]) AND (drawn IS NULL OR (root, drawn) NOT IN (\
+        SELECT relation, attnum FROM synapse.id_columns WHERE never_repeats \
+        UNION ALL SELECT attrelid, attnum FROM pg_attribute WHERE atttypid = 'uuid'::regtype)) ORDER BY 1";
 const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.

@@ -95,7 +95,9 @@ impl Workload for Badges {
             let last = self.0.borrow().iter().rev().find_map(|receipt| receipt.answer);
             let receipt = match last.filter(|_| client.random.random_ratio(1, 3)) {
                 Some(last) => {
-                    let id = last + client.random.random_range(1..4);
+                    // The sequence leaps over a near id, and stores a far one.
+                    let far = 25_000 * i64::from(client.random.random_ratio(1, 10));
+                    let id = last + far + client.random.random_range(1..4);
                     claim(
                         client,
                         "INSERT INTO badges (owner, id) VALUES ($1, $2) RETURNING id",

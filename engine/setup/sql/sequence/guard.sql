@@ -81,10 +81,10 @@ BEGIN
                 CASE WHEN v_noted.is_unclaimed THEN synapse.announce_draws(v_sequence, false) END;
         RETURN NULL;
     END IF;
-    IF v_noted.is_unclaimed THEN
-        PERFORM synapse.announce_draws(v_sequence, false);
-    END IF;
     v_at := coalesce(pg_sequence_last_value(v_sequence), (synapse.position_of(v_sequence)).at);
+    IF v_noted.is_unclaimed THEN
+        PERFORM synapse.announce_draws(v_sequence, false), synapse.watch_skips(v_sequence, v_at);
+    END IF;
     IF v_at < v_noted.lent AND v_noted.counts = 'cluster' THEN
         PERFORM synapse.await_reserved(v_sequence, v_at);
     END IF;
@@ -111,6 +111,9 @@ BEGIN
             PERFORM synapse.end_draws(v_sequence, v_loan);
         END IF;
         RETURN NULL;
+    END IF;
+    IF synapse.is_watching(v_sequence) THEN
+        PERFORM synapse.refuse_skipped(v_sequence, v_at, tg_relid);
     END IF;
     PERFORM FROM synapse.spans WHERE sequence = v_sequence AND v_at BETWEEN low AND high;
     IF NOT FOUND THEN
@@ -177,7 +180,7 @@ AS $$
 DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
-                            synapse.refuse_unseen, synapse.number_again, synapse.refuse_unchecked,
+                            synapse.refuse_unseen, synapse.number_again, synapse.check_set_ids,
                             synapse.put_times, synapse.change_key}';
     -- Each of these has a function of its own.
     v_written text := '^!?synapse_shard_(key|child)_';
@@ -187,6 +190,7 @@ BEGIN
         UPDATE pg_trigger
            SET tgisinternal = true,
                tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R'
+                                WHEN starts_with(tgname, 'synapse_shard_key_') THEN 'A'
                                 WHEN tgfoid = ANY (v_guards) OR tgname ~ v_written THEN 'O'
                                 ELSE tgenabled END
          WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])

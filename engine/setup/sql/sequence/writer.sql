@@ -231,6 +231,7 @@ AS $$
 DECLARE
     v_asked oid[] := ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND classid = {class reservation});
     v_held  oid[] := ARRAY(SELECT sequence FROM synapse.altered);
+    v_skips boolean := synapse.plan_skips(v_asked <> '{}', v_held);
     v_ahead numeric;
     v_upto  bigint;
     v_now   record;
@@ -279,15 +280,19 @@ BEGIN
         ON CONFLICT (sequence, place) DO UPDATE SET upto = v_upto;
     END LOOP;
     RETURN CASE WHEN v_asked && v_held THEN synapse.plan_altered() ELSE false END
-           OR EXISTS (SELECT FROM synapse.spans WHERE wanted IS NOT NULL);
+           OR v_skips OR EXISTS (SELECT FROM synapse.spans WHERE wanted IS NOT NULL);
 END $$;
 
 -- A quorum has what was planned after the WAL had come to p_ticket.
 CREATE OR REPLACE FUNCTION synapse.confirm_reservation(p_ticket bigint) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+    -- A row of another cell may have any number that the sequence has passed: it has moved, or its id is explicit.
+    UPDATE synapse.loans l SET upto = wanted[1] FROM synapse.spans p WHERE p.sequence = l.sequence AND upto < wanted[1];
     UPDATE synapse.spans SET (low, high, wanted) = (wanted[1], wanted[2], NULL) WHERE wanted IS NOT NULL;
     UPDATE synapse.lent_spares SET state = 'lent' WHERE state = 'placed';
+    DELETE FROM synapse.skips WHERE isempty(ids);
+    UPDATE synapse.skips SET is_reserved = true WHERE NOT is_reserved;
     SELECT setval('synapse.ids_answered', p_ticket)
      WHERE pg_sequence_last_value('synapse.ids_asked') > coalesce(pg_sequence_last_value('synapse.ids_answered'), 0);
 $$;

@@ -6,19 +6,22 @@
 CREATE UNLOGGED TABLE IF NOT EXISTS synapse.claimed (digest bigint PRIMARY KEY, writer xid8);
 
 -- The claims that were not taken yet. Each names the one before, and a setting names the last. An index would make
--- serializable transactions conflict. A claim without values stands for all rows.
+-- serializable transactions conflict. A claim without values stands for all rows. `is_new`: the client's own INSERT has
+-- made it. `has_id`: a sequence fills a column of the key. `existed`: the row has had the value before.
 CREATE UNLOGGED TABLE IF NOT EXISTS synapse.claims (
     previous tid,
     relation oid     NOT NULL,
     index    name    NOT NULL,
     is_new   boolean NOT NULL,
+    has_id   boolean NOT NULL,
+    existed  boolean NOT NULL,
     digest   bigint,
     "values" text[]
 );
 DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.claimed'), synapse.keep_to_owners('synapse.claims'); END $$;
 
-CREATE OR REPLACE FUNCTION synapse.queue_claim(p_table oid, p_index name, p_is_new boolean, p_digest bigint,
-                                               p_values text[]) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.queue_claim(p_table oid, p_index name, p_is_new boolean, p_has_id boolean,
+                                               p_existed boolean, p_digest bigint, p_values text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -26,12 +29,14 @@ DECLARE
     v_row     tid;
 BEGIN
     INSERT INTO synapse.claims
-    VALUES (nullif(current_setting(v_setting, true), '')::tid, p_table, p_index, p_is_new, p_digest, p_values)
+    VALUES (nullif(current_setting(v_setting, true), '')::tid, p_table, p_index, p_is_new, p_has_id, p_existed,
+            p_digest, p_values)
     RETURNING ctid INTO v_row;
     PERFORM set_config(v_setting, v_row::text, true);
 END $$;
 
--- Claims and searches show values of a key, as the error of a write would.
+-- Claims and searches show values of a key, as the error of a write would. For any other role the endpoint has them
+-- admitted by the daemon.
 CREATE OR REPLACE FUNCTION synapse.may_claim(p_table oid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -41,6 +46,18 @@ BEGIN
     RETURN has_any_column_privilege(v_role, p_table, 'INSERT, UPDATE')
            OR has_any_column_privilege(v_role, pg_partition_root(p_table), 'INSERT, UPDATE') IS TRUE;
 END $$;
+
+-- Anybody can call synapse.claim, which cannot see who does. A trigger within a SECURITY DEFINER function shows this.
+DO $$ BEGIN PERFORM synapse.define_view('synapse.claim_permits', $view$
+    SELECT relation::oid,
+           CASE WHEN pg_catalog.has_any_column_privilege(relation::oid, 'INSERT, UPDATE')
+                     OR pg_catalog.has_any_column_privilege(pg_catalog.pg_partition_root(relation)::oid,
+                                                            'INSERT, UPDATE')
+                THEN pg_catalog.sha256(pg_catalog.textsend(pg_catalog.concat_ws(
+                         ' ', 'claim', last_value, relation::oid, pg_catalog.pg_current_xact_id_if_assigned())))
+           END AS permit
+      FROM synapse.kinds, synapse.secret
+$view$); END $$;
 
 -- Null if that index is gone. Its trigger stays until the next change of a table.
 CREATE OR REPLACE FUNCTION synapse.index_named(p_table oid, p_name name) RETURNS oid
@@ -52,17 +69,26 @@ BEGIN
 END $$;
 
 -- A key that version 0.2.0 has accepted is not checked for a session that could not have it checked.
-CREATE OR REPLACE FUNCTION synapse.claim(p_table oid, p_index name, p_is_old boolean, p_is_new boolean, p_digest bigint,
-                                         p_values text[]) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.claim(p_table oid, p_index name, p_is_old boolean, p_is_new boolean,
+                                         p_has_id boolean, p_digest bigint, p_values text[], p_permit bytea)
+RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
+DECLARE
+    v_existed boolean := synapse.noted('arriving', NULL) IS NOT NULL;
+    v_may     boolean := synapse.may_claim(p_table);
 BEGIN
-    IF synapse.noted('claims', NULL) IS NOT NULL AND synapse.may_claim(p_table) THEN
+    IF NOT v_may AND synapse.noted('claims', NULL) IS NOT NULL THEN
+        v_may := p_permit = (SELECT permit FROM synapse.claim_permits WHERE relation = p_table);
+        PERFORM set_config(synapse.secret_setting('hides'), 'on', true) WHERE v_may;
+    END IF;
+    IF synapse.noted('claims', NULL) IS NOT NULL AND v_may THEN
         -- Without this lock no search has to insert anything.
         PERFORM pg_advisory_xact_lock_shared({class claim}, (p_digest & 31)::integer);
         INSERT INTO synapse.claimed VALUES (p_digest, pg_current_xact_id())
         ON CONFLICT (digest) DO UPDATE SET writer = excluded.writer;
-        PERFORM synapse.queue_claim(p_table, p_index, p_is_new AND pg_trigger_depth() = 1, p_digest, p_values);
+        PERFORM synapse.queue_claim(p_table, p_index, p_is_new AND pg_trigger_depth() = 1 AND NOT v_existed, p_has_id,
+                                    v_existed, p_digest, p_values);
     -- A snapshot may be older than the second cell.
     ELSIF p_is_old OR NOT EXISTS (SELECT FROM synapse.cells WHERE others <> '{}')
                       AND coalesce(pg_sequence_last_value('synapse.awaited'), 0)
@@ -70,7 +96,7 @@ BEGIN
         RETURN;
     ELSIF synapse.index_named(p_table, p_index) IS NULL THEN
         RETURN;
-    ELSIF synapse.may_claim(p_table) THEN
+    ELSIF synapse.noted('claims', NULL) IS NULL THEN
         RAISE feature_not_supported USING
             MESSAGE = format('the unique key %I has to be checked in all cells, and this statement cannot', p_index),
             HINT = 'Run it through an endpoint, and without synapse.cell.';
@@ -123,7 +149,7 @@ BEGIN
 END $$;
 
 -- Claims the values of all rows. The transaction has made their index, so it has kept writers out.
-CREATE OR REPLACE FUNCTION synapse.claim_all_rows(p_table oid, p_index name) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.claim_all_rows(p_table oid, p_index name, p_has_id boolean) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -132,15 +158,18 @@ DECLARE
 BEGIN
     IF v_finder IS NOT NULL THEN
         PERFORM synapse.show_all_rows(p_table);
-        EXECUTE 'SELECT count(synapse.queue_claim($3, $4, false, NULL, "values")) FROM ' || v_finder
-          USING NULL::jsonb, NULL::bit, p_table, p_index;
+        EXECUTE 'SELECT count(synapse.queue_claim($3, $4, false, $5, true, NULL, "values")) FROM ' || v_finder
+          USING NULL::jsonb, NULL::bit, p_table, p_index, p_has_id;
         UPDATE pg_class SET relforcerowsecurity = true WHERE oid = p_table AND v_forced;
     END IF;
 END $$;
 
--- Up to 2,000 claims as JSON in hex, the shards that their cell serves, and whether there are more. No row if there is
--- none. The next statement claims nothing unless its endpoint says so.
-CREATE OR REPLACE FUNCTION synapse.take_claims() RETURNS TABLE (batch text, serves bit, more boolean)
+-- Up to 2,000 claims as JSON in hex, the shards that their cell serves, and whether there are more. `is_ahead` says
+-- whether main may yet lend one of them, and is null unless one is an id of a sequence that cells share.
+-- No row if there is none. A row of nulls asks for a p_word that the daemon has admitted. The next statement claims
+-- nothing unless its endpoint says so.
+CREATE OR REPLACE FUNCTION synapse.take_claims(p_word text)
+RETURNS TABLE (batch text, serves bit, more boolean, is_ahead boolean)
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off
 SET plan_cache_mode = force_generic_plan
@@ -148,25 +177,38 @@ AS $$
 DECLARE
     v_setting text := synapse.secret_setting('claim');
     v_last    tid := nullif(current_setting(v_setting, true), '');
+    v_hides   boolean := coalesce(current_setting(synapse.secret_setting('hides'), true) = 'on', false);
     v_all     jsonb[] := '{}';
+    v_has_ids boolean := false;
     c         synapse.claims;
 BEGIN
+    IF v_hides AND p_word = '' THEN
+        RETURN NEXT;
+        RETURN;
+    ELSIF v_hides THEN
+        PERFORM synapse.require_admitted(p_word, NULL);
+    END IF;
     WHILE v_last IS NOT NULL AND cardinality(v_all) < 2000 LOOP
         DELETE FROM synapse.claims WHERE ctid = v_last RETURNING * INTO STRICT c;
         v_last := c.previous;
         IF c."values" IS NULL THEN
-            PERFORM set_config(v_setting, concat(v_last), true), synapse.claim_all_rows(c.relation, c.index);
+            PERFORM set_config(v_setting, concat(v_last), true), synapse.claim_all_rows(c.relation, c.index, c.has_id);
             v_last := nullif(current_setting(v_setting), '');
         ELSE
-            v_all := v_all || jsonb_build_array(c.relation::regclass, c.index, c.is_new, c."values", c.digest);
+            v_all := v_all || jsonb_build_array(c.relation::regclass, c.index, c.is_new, c."values", c.digest, c.has_id,
+                                                c.existed);
+            v_has_ids := v_has_ids OR c.has_id;
         END IF;
     END LOOP;
-    IF cardinality(v_all) > 0 AND synapse.noted('claims', 'all') = 'all' THEN
-        PERFORM synapse.settle_own_draws(v_all);
+    IF v_has_ids THEN
+        is_ahead := synapse.settle_own_draws(v_all);
+    END IF;
+    IF v_hides AND v_last IS NULL THEN
+        PERFORM set_config(synapse.secret_setting('hides'), '', true);
     END IF;
     PERFORM set_config(v_setting, concat(v_last), true), synapse.note('claims', NULL);
     RETURN QUERY SELECT encode(convert_to(to_jsonb(v_all)::text, getdatabaseencoding()), 'hex'),
-                        synapse.surely_served(), v_last IS NOT NULL
+                        synapse.surely_served(), v_last IS NOT NULL, is_ahead
                   WHERE cardinality(v_all) > 0;
 END $$;
 
@@ -204,19 +246,20 @@ DECLARE
 BEGIN
     searched := p_shards;
     FOR k IN SELECT (it ->> 0)::regclass AS relation, it ->> 1 AS index, (it -> 2)::boolean AS is_new,
+                    (it -> 5)::boolean AS has_id, (it -> 6)::boolean AS existed,
                     jsonb_agg(it -> 3) AS "values", array_remove(array_agg((it ->> 4)::bigint), NULL) AS digests
                FROM jsonb_array_elements(convert_from(decode(p_batch, 'hex'), getdatabaseencoding())::jsonb) AS it
-              GROUP BY 1, 2, 3 ORDER BY 3 DESC
+              GROUP BY 1, 2, 3, 4, 5 ORDER BY 3 DESC
     LOOP
         IF NOT synapse.may_claim(k.relation) THEN
-            RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', k.relation);
+            PERFORM synapse.require_admitted(p_batch, NULL);
         END IF;
         v_finder := synapse.spell_finder(k.relation, k.index);
         CONTINUE WHEN v_finder IS NULL;
         BEGIN
             PERFORM set_config('lock_timeout', '1ms', true) WHERE NOT p_waits;
             PERFORM synapse.await_claimants(k.digests), synapse.show_all_rows(k.relation),
-                    CASE WHEN k.digests <> '{}' THEN synapse.settle_draws(k.relation, k.index, k."values", false) END;
+                    CASE WHEN k.has_id THEN synapse.settle_draws(k.relation, k.index, k."values", false, k.existed) END;
             -- One snapshot has the rows and the shards.
             EXECUTE format('SELECT served, at, shard FROM (SELECT $3 & synapse.surely_served()) AS s (served) '
                            'LEFT JOIN LATERAL %s ON true', replace(v_finder, '$2', 'served'))
@@ -275,7 +318,7 @@ AS $$
 DECLARE
     v_before xid;
 BEGIN
-    INSERT INTO synapse.claims VALUES (NULL, 0, '', false) RETURNING xmin INTO v_before;
+    INSERT INTO synapse.claims VALUES (NULL, 0, '', false, false, false) RETURNING xmin INTO v_before;
     RAISE SQLSTATE 'SY000';
 EXCEPTION WHEN SQLSTATE 'SY000' THEN
     PERFORM synapse.note('upsert', v_before::text);

@@ -223,7 +223,7 @@ BEGIN
           FROM taken HAVING count(*) > 0;
 END $$;
 
--- The rows count as new ones for their unique keys: a search could have missed them in both cells.
+-- The rows claim the values of their unique keys again: a search could have missed them in both cells.
 CREATE OR REPLACE FUNCTION synapse.insert_arrivals(p_table regclass, p_rows text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -233,25 +233,13 @@ BEGIN
         format('WITH written AS (INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM unnest($1::%1$s[]) n) '
                'SELECT NULL::text[]', p_table, synapse.spell_columns(p_table, false)),
         p_rows);
-    PERFORM synapse.run_on_rows(
-        p_table,
-        format('SELECT array_agg(synapse.claim(%s, %L, %L, false, %s, ARRAY[%s])::text) '
-               'FROM (SELECT %s FROM unnest($1::%s[]) AS %I WHERE %s OFFSET 0) AS v WHERE %s',
-               p_table::oid, x.relname, tgqual IS NOT NULL, digest, texts, computed, p_table, t.relname, applies,
-               counts),
-        p_rows)
-       FROM pg_index JOIN pg_class x ON x.oid = indexrelid JOIN pg_class t ON t.oid = indrelid
-       JOIN pg_trigger ON tgrelid = indrelid AND starts_with(tgname, 'synapse_shard_key_') AND tgisinternal
-                      AND tgargs = textsend(md5(x.relname)) || '\x00'::bytea,
-            synapse.spell_key(CASE WHEN tgrelid IS NOT NULL THEN indexrelid END)
-      WHERE indrelid = p_table;
 END $$;
 
 -- Inserts those departures of a batch that are among p_wanted, counted from 1, and whose shards this cell writes. Gives
--- the others, and whether a move is in the way of one. No trigger fires.
+-- the others, and whether a move is in the way of one. No trigger of the application fires.
 CREATE OR REPLACE FUNCTION synapse.arrive(p_batch text, p_wanted integer[], OUT others integer[], OUT waits boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl_claims = 'all'
-SET session_replication_role = replica
+SET synapse.ddl_arriving = 'on' SET session_replication_role = replica
 AS $$
 DECLARE
     v_shard integer;

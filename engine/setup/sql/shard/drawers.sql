@@ -1,16 +1,17 @@
 -- Keeps an explicit id from duplicating one that a sequence generates in another cell (decision 40).
 --
--- Generated ids skip the uniqueness check across cells, so the statement with the explicit id does the work. It waits
--- for open transactions that may have generated the same id, and makes the sequence skip it.
+-- Generated ids get no search in the other cells, so the search for the explicit id does the work. It waits for open
+-- transactions that may have generated the same id, and sees to it that none does later. skips.sql has that second part
+-- for a cell that does not borrow the sequence.
 --
 -- No query returns an uncommitted row. But the index statistics count its entry when a scan visits it.
 
--- With p_for_all the transaction draws for rows of other cells too.
+-- With p_for_all the transaction generates ids for rows of other cells too.
 CREATE OR REPLACE FUNCTION synapse.drawer_class(p_sequence oid, p_for_all boolean) RETURNS integer
 LANGUAGE sql IMMUTABLE
 RETURN CASE WHEN p_for_all THEN {class drawer_for_all} ELSE {class drawer} END + (p_sequence::integer & 65535);
 
--- A transaction is about to draw ids that it does not claim. Its lock says where the sequence stood.
+-- A transaction is about to generate ids that get no search. Its lock says where the sequence stood.
 CREATE OR REPLACE FUNCTION synapse.announce_draws(p_sequence oid, p_for_all boolean) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -27,9 +28,9 @@ BEGIN
     END IF;
 END $$;
 
--- Waits for the transactions that may have drawn one of these ids. A null stands for any id. Those that draw only for
--- this cell count if p_which is `all`, or if it is `running` and they are within a statement, whose row may not be in
--- the index yet. Returns whether it has passed over one.
+-- Waits for the transactions that may have generated one of these ids. Those that do so only for this cell count if
+-- p_which is `all`, or if it is `running` and they are within a statement, whose row may not be in the index yet.
+-- Returns whether it has passed over one.
 CREATE OR REPLACE FUNCTION synapse.await_drawers(p_sequence oid, p_ids bigint[], p_which text) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
@@ -51,8 +52,8 @@ BEGIN
         -- The lock has only the lower half of the number.
         CONTINUE WHEN NOT EXISTS (
             SELECT FROM unnest(p_ids) AS id
-             WHERE (id > v_at::numeric - (((v_at & 4294967295) - l.objid::bigint) & 4294967295)
-                    AND (id <= v_at OR l.is_running OR NOT l.is_for_all)) IS NOT FALSE);
+             WHERE id > v_at::numeric - (((v_at & 4294967295) - l.objid::bigint) & 4294967295)
+               AND (id <= v_at OR l.is_running OR NOT l.is_for_all));
         IF l.is_for_all OR p_which = 'all' OR p_which = 'running' AND l.is_running THEN
             PERFORM pg_advisory_xact_lock(l.classid::integer, l.objid::integer);
         ELSE
@@ -62,7 +63,7 @@ BEGIN
     RETURN v_are_left;
 END $$;
 
--- Gives up this cell's block if it has one of these ids left. A loan that main has just drawn would extend it.
+-- Gives up this cell's block and its spare numbers, if they have one of these ids left.
 CREATE OR REPLACE FUNCTION synapse.leave_block(p_sequence oid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
@@ -71,14 +72,22 @@ DECLARE
     v_next bigint := (SELECT min(id) FROM unnest(p_ids) AS id WHERE id > v_at);
     v_upto bigint;
 BEGIN
-    IF v_next IS NULL OR NOT synapse.is_borrowed(p_sequence) THEN
+    IF v_next IS NULL OR synapse.has_altered(p_sequence) THEN
         RETURN;
-    ELSIF starts_with(current_setting('transaction_isolation'), 'read ') THEN
-        v_upto := (SELECT upto FROM synapse.blocks WHERE sequence = p_sequence);
-    ELSIF NOT synapse.has_altered(p_sequence) THEN
+    -- An old snapshot lacks the present block. And main may have drawn the next one before it has heard of these ids.
+    ELSIF NOT starts_with(current_setting('transaction_isolation'), 'read ') THEN
         v_upto := (synapse.await_loan(p_sequence, 0, -9223372036854775808)).upto;
+    ELSE
+        PERFORM synapse.ask_for_loan(p_sequence, -1, -9223372036854775808, clock_timestamp())
+          WHERE pg_sequence_last_value('synapse.loans_asked')
+                > coalesce(pg_sequence_last_value('synapse.loans_answered'), 0);
+        v_upto := (SELECT upto FROM synapse.blocks WHERE sequence = p_sequence);
     END IF;
     PERFORM synapse.await_loan(p_sequence, 0, v_upto + 1) WHERE v_next <= v_upto;
+    -- Further spare numbers may be on their way.
+    v_upto := greatest(v_at, (SELECT min(after) FROM synapse.usable_spares WHERE name = p_sequence::regclass::text));
+    PERFORM synapse.ask_for_loan(p_sequence, -1, max(id), clock_timestamp())
+       FROM unnest(p_ids) AS id WHERE id::numeric - v_upto BETWEEN 1 AND 1e10 HAVING count(*) > 0;
 END $$;
 
 -- Whether a key's index has one of these values for a row that this snapshot does not show.
@@ -95,68 +104,89 @@ BEGIN
         v_before := pg_stat_get_xact_tuples_returned(v_index);
         EXECUTE format('SELECT EXISTS (SELECT FROM %s)', synapse.spell_finder(p_table, p_index))
            INTO v_shows USING p_values, ~0::bit(256);
-        IF v_shows OR pg_stat_get_xact_tuples_returned(v_index) = v_before THEN
+        -- The row may be a copy that a move has left, which is no duplicate.
+        IF v_shows AND jsonb_array_length(p_values) > 1 THEN
+            RETURN EXISTS (SELECT FROM jsonb_array_elements(p_values) AS it
+                            WHERE synapse.has_hidden_row(p_table, p_index, jsonb_build_array(it)));
+        ELSIF v_shows OR pg_stat_get_xact_tuples_returned(v_index) = v_before THEN
             RETURN false;
         END IF;
     END LOOP;
     RETURN true;
 END $$;
 
--- Comes before a search. When it returns, this cell draws none of these values any more, and the next snapshot shows
--- the rows that have drawn one. p_is_own: this cell has the claiming rows, so only its draws for other cells count.
--- The caller has to roll its locks back.
-CREATE OR REPLACE FUNCTION synapse.settle_draws(p_table oid, p_index name, p_values jsonb, p_is_own boolean)
-RETURNS void
+-- The ids that a transaction with one snapshot has deleted from a table, as far as they were noted.
+CREATE OR REPLACE FUNCTION synapse.deleted_ids(p_table oid) RETURNS int8multirange
+LANGUAGE sql RETURN synapse.noted('deleted_' || p_table::text, '{}')::int8multirange;
+
+-- The condition of a trigger, which never fires.
+CREATE OR REPLACE FUNCTION synapse.note_deleted(p_table oid, p_id bigint) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF octet_length(synapse.noted('deleted_' || p_table::text, '')) < 2000 AND p_id < 9223372036854775807 THEN
+        PERFORM synapse.note('deleted_' || p_table::text,
+                             (synapse.deleted_ids(p_table) + int8multirange(int8range(p_id, p_id + 1)))::text);
+    END IF;
+    RETURN false;
+END $$;
+
+-- Comes before a search. When it returns, this cell generates none of these values any more, and the next snapshot
+-- shows the rows that have got one. p_are_own: this cell has the rows with the explicit ids. p_existed: these rows
+-- have had them before, so no transaction has generated one for this cell. The caller has to roll its locks back.
+-- `is_ahead`: main may yet lend one of them to this cell. It is null if the cells share no such sequence.
+CREATE OR REPLACE FUNCTION synapse.settle_draws(p_table oid, p_index name, p_values jsonb, p_are_own boolean,
+                                                p_existed boolean, OUT is_ahead boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 DECLARE
     v_has_snapshot boolean := NOT starts_with(current_setting('transaction_isolation'), 'read ');
-    v_which        text := CASE WHEN p_is_own THEN 'none' ELSE 'running' END;
-    v_sequence     oid;
-    v_ids          bigint[];
-    c              record;
+    v_which        text := CASE WHEN p_are_own OR p_existed THEN 'none' ELSE 'running' END;
+    k              record := synapse.id_of_key(p_table, p_index);
+    v_ids          bigint[] := ARRAY(SELECT (it ->> k.at)::bigint FROM jsonb_array_elements(p_values) AS it
+                                      WHERE it ->> k.at IS NOT NULL);
 BEGIN
-    FOR c IN SELECT attname, array_position(indkey[:indnkeyatts - 1], attnum) - 1 AS at
-               FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])
-              WHERE indexrelid = (SELECT synapse.index_named(p_table, p_index))
-                AND (atthasdef OR attidentity <> '' OR attinhcount > 0) AND atttypid <> 'uuid'::regtype
-    LOOP
-        SELECT sequence, ARRAY(SELECT CASE WHEN most IS NOT NULL THEN (it ->> c.at)::bigint END
-                                 FROM jsonb_array_elements(p_values) AS it)
-          INTO v_sequence, v_ids FROM synapse.numbered
-         WHERE (relation, name) = (coalesce(pg_partition_root(p_table)::oid, p_table), c.attname);
-        CONTINUE WHEN NOT FOUND;
-        IF NOT synapse.is_main() THEN
-            -- A statement that runs may be waiting for the very block.
-            PERFORM synapse.await_drawers(v_sequence, v_ids, v_which), synapse.leave_block(v_sequence, v_ids);
-        END IF;
-        CONTINUE WHEN NOT (synapse.await_drawers(v_sequence, v_ids, v_which) OR v_has_snapshot) OR p_is_own;
-        -- A row that has changed its cell leaves a hidden one behind.
-        CONTINUE WHEN EXISTS (SELECT FROM synapse.changed_keys
-                               WHERE writer = pg_current_xact_id_if_assigned() AND state = 'gone')
-                      OR NOT synapse.has_hidden_row(p_table, p_index, p_values);
-        PERFORM synapse.await_drawers(v_sequence, v_ids, 'all');
-        IF v_has_snapshot AND pg_stat_get_xact_tuples_deleted(p_table) = 0 THEN
-            RAISE serialization_failure USING HINT = 'Retry the transaction.',
+    IF v_ids = '{}' THEN
+        RETURN;
+    ELSIF synapse.is_borrowed(k.sequence) THEN
+        is_ahead := NOT EXISTS (SELECT FROM synapse.blocks WHERE sequence = k.sequence AND upto >= ALL (v_ids))
+                    OR EXISTS (SELECT FROM synapse.usable_spares WHERE name = k.sequence::regclass::text AND is_used);
+        -- A statement that runs may be waiting for the very block.
+        PERFORM synapse.await_drawers(k.sequence, v_ids, v_which), synapse.leave_block(k.sequence, v_ids);
+    ELSE
+        is_ahead := CASE WHEN synapse.is_shared_by_cells(k.sequence) THEN false END;
+        PERFORM synapse.skip_ids(k.sequence, range_agg(int8range(id, id + 1)), p_are_own)
+           FROM unnest(v_ids) AS id WHERE id < 9223372036854775807;
+    END IF;
+    IF NOT (synapse.await_drawers(k.sequence, v_ids, v_which) OR v_has_snapshot) OR v_which = 'none' THEN
+        RETURN;
+    END IF;
+    -- The entry of a row that this transaction has deleted has kept all others out.
+    p_values := (SELECT jsonb_agg(it) FROM jsonb_array_elements(p_values) AS it
+                  WHERE NOT synapse.deleted_ids(p_table) @> (it ->> k.at)::bigint);
+    IF p_values IS NOT NULL AND synapse.has_hidden_row(p_table, p_index, p_values) THEN
+        PERFORM synapse.await_drawers(k.sequence, v_ids, 'all');
+        IF v_has_snapshot THEN
+            RAISE serialization_failure USING HINT = 'Retry the transaction. If this lasts, use READ COMMITTED.',
                 MESSAGE = format('could not serialize access, because a newer row may have this value of %I', p_index);
         END IF;
-    END LOOP;
+    END IF;
 END $$;
 
 -- The same for a batch of claims in their own cell.
-CREATE OR REPLACE FUNCTION synapse.settle_own_draws(p_claims jsonb[]) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.settle_own_draws(p_claims jsonb[], OUT is_ahead boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
-    PERFORM synapse.settle_draws((it ->> 0)::regclass, it ->> 1, jsonb_agg(it -> 3), true)
-       FROM unnest(p_claims) AS it WHERE it ->> 4 IS NOT NULL GROUP BY it ->> 0, it ->> 1;
+    SELECT bool_or(of_key) INTO is_ahead
+      FROM (SELECT synapse.settle_draws((it ->> 0)::regclass, it ->> 1, jsonb_agg(it -> 3), true, false)
+              FROM unnest(p_claims) AS it WHERE (it -> 5)::boolean GROUP BY it ->> 0, it ->> 1) AS keys (of_key);
     RAISE SQLSTATE 'SY000';
 EXCEPTION WHEN SQLSTATE 'SY000' THEN
     -- The rollback has released the locks.
 END $$;
 
--- Main is about to draw for the rows of other cells, whose indexes lack its own ids. A leap would lose currval.
+-- Main is about to generate ids for other cells, whose indexes lack its own ones. A leap would lose currval.
 CREATE OR REPLACE FUNCTION synapse.draw_past_own_ids(p_sequence oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
@@ -166,9 +196,10 @@ DECLARE
 BEGIN
     WHILE v_run IS NOT NULL AND nextval(p_sequence::regclass) < v_run LOOP
     END LOOP;
+    PERFORM synapse.watch_skips(p_sequence, (synapse.position_of(p_sequence)).at);
 END $$;
 
--- The tables that another open transaction has written, and that it may have given ids.
+-- The tables into which another open transaction may have written explicit ids.
 CREATE OR REPLACE FUNCTION synapse.tables_of_claimants() RETURNS oid[]
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$

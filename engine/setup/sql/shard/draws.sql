@@ -182,7 +182,8 @@ BEGIN
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION synapse.refuse_unchecked() RETURNS trigger
+-- An UPDATE has set an id, or a statement has run without the other triggers.
+CREATE OR REPLACE FUNCTION synapse.check_set_ids() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -315,6 +316,7 @@ END $$;
 -- The columns of sharded tables and their partitions that a sequence fills. `is_plain`: with just its number.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.numbered_shards', $view$
     SELECT DISTINCT k.relation::oid AS relation, relkind, n.sequence, a.attnum, a.attname, a.attnum = k.key AS is_key,
+           n.indexed,
            n.most IS NOT NULL
            AND (r.attidentity <> ''
                 -- pg_get_expr would lock the table. These are nextval, and the casts to regclass and the integers.
@@ -354,12 +356,19 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.draw_triggers', $view$
                 'number_again'::name, pg_catalog.concat_ws(' ', sequence, form, attnum, is_key,
                     (SELECT atttypid FROM pg_catalog.pg_attribute a
                       WHERE (attrelid, a.attnum) = (relation, numbered.attnum)))),
-               (('synapse_shard_set_' || sequence)::name, 'AFTER UPDATE OF ' || columns, NULL, 'refuse_unchecked',
+               (('synapse_shard_set_' || sequence)::name, 'AFTER UPDATE OF ' || columns, NULL, 'check_set_ids',
                 sequence::text),
                (('synapse_shard_replica_' || sequence)::name, 'AFTER INSERT OR UPDATE OF ' || columns,
-                'NOT starts_with(current_setting(''application_name''), ''synapsed '')', 'refuse_unchecked',
+                'NOT starts_with(current_setting(''application_name''), ''synapsed '')', 'check_set_ids',
                 sequence::text)) AS e (name, moment, condition, function, argument)
      WHERE relkind = 'r' OR function <> 'number_again'
+    UNION ALL
+    -- In main the triggers of sequence/guard.sql do that, and these stand in for them.
+    SELECT DISTINCT relation, ('synapse_shard_replica_' || moment || '_' || sequence)::name, moment || ' INSERT',
+           'NOT starts_with(current_setting(''application_name''), ''synapsed '')', (moment || '_insert')::name,
+           sequence::text
+      FROM synapse.numbered_shards, (VALUES ('before'), ('after')) AS m (moment)
+     WHERE NOT is_key AND EXISTS (SELECT FROM synapse.node WHERE lends AND cell = 'main')
 $view$); END $$;
 
 -- A schema change is about to fill a new column of this table.
@@ -389,6 +398,8 @@ DECLARE
     n      record;
 BEGIN
     IF synapse.is_main() THEN
+        PERFORM synapse.refuse_skipped(sequence, synapse.drawn_by_session(sequence), NULL)
+           FROM synapse.id_columns WHERE relation = p_table::oid AND synapse.is_watching(sequence);
         RETURN;
     END IF;
     PERFORM synapse.require_insert(p_table);

@@ -31,11 +31,19 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.is_admitted_after_snapshot(p_digest bytea) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_detail text;
 BEGIN
     INSERT INTO synapse.admitted VALUES (p_digest, pg_backend_pid(), now()) ON CONFLICT DO NOTHING;
     RAISE SQLSTATE 'SY000';
 EXCEPTION
-    WHEN serialization_failure THEN RETURN true;
+    WHEN serialization_failure THEN
+        -- Any other failure of a serializable transaction names its reason.
+        GET STACKED DIAGNOSTICS v_detail = PG_EXCEPTION_DETAIL;
+        IF v_detail <> '' THEN
+            RAISE;
+        END IF;
+        RETURN true;
     WHEN SQLSTATE 'SY000' THEN RETURN false;
 END $$;
 
@@ -49,7 +57,7 @@ BEGIN
                     WHERE digest = sha256(textsend(p_batch))
                       AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp()
                                ELSE pid = 0 END) THEN
-        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read'
+        IF p_key IS NOT NULL OR starts_with(current_setting('transaction_isolation'), 'read ')
            OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
             RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
         END IF;

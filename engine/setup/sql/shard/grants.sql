@@ -1,4 +1,5 @@
-GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions, synapse.placement TO PUBLIC;
+GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions, synapse.placement, synapse.claim_permits
+    TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text),
     synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard, synapse.may_write_key(bigint),
     synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
@@ -25,7 +26,8 @@ GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, 
     synapse.announce_setval, synapse.order_draws, synapse.retimed(timestamptz, integer),
     synapse.retimed(timestamp, integer), synapse.has_own_time, synapse.times_to_put TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.claim, synapse.take_claims, synapse.search_claims, synapse.await_all_parts,
-    synapse.miss_rows, synapse.key_of_policies, synapse.begin_upsert, synapse.is_not_upserted TO PUBLIC;
+    synapse.miss_rows, synapse.key_of_policies, synapse.begin_upsert, synapse.is_not_upserted,
+    synapse.note_deleted TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.shard_child, synapse.shard_of_orphans, synapse.miss_parent, synapse.require_use,
     synapse.shard_without_parent, synapse.takes_row, synapse.take_sums, synapse.keep_writers_out,
     synapse.has_departures, synapse.take_departures, synapse.arrive, synapse.has_rows_apart TO PUBLIC;

@@ -143,13 +143,15 @@ BEGIN
         END IF;
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)',
                        t.name, t.moment, t.relation::regclass,
-                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen', 'refuse_unchecked')
+                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen', 'check_set_ids',
+                                                'before_insert', 'after_insert')
                                  OR t.moment = 'BEFORE TRUNCATE'
                             THEN 'STATEMENT' ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger
            SET tgisinternal = true,
-               tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R' ELSE tgenabled END
+               tgenabled = CASE WHEN tgname ~ '^synapse_shard_(unseen|replica_)' THEN 'R'
+                                WHEN starts_with(tgname, 'synapse_shard_key_') THEN 'A' ELSE tgenabled END
          WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
         DELETE FROM pg_depend
@@ -233,6 +235,11 @@ BEGIN
     PERFORM synapse.note_nameless_spares()
       WHERE tg_tag ~ '^(DROP|ALTER) ' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
         AND NOT synapse.is_main();
+    -- Endpoints have to have the ids of such a sequence searched for.
+    PERFORM synapse.at_commit('announce_code')
+      WHERE tg_tag = 'ALTER SEQUENCE' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
+        AND EXISTS (SELECT FROM pg_event_trigger_ddl_commands() JOIN synapse.id_columns ON sequence = objid
+                     WHERE NOT never_repeats);
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
     IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'

@@ -73,8 +73,8 @@ CREATE OR REPLACE FUNCTION synapse.run_ahead(p_of synapse.counting) RETURNS bigi
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN synapse.end_of_run(p_of, (synapse.position_of(p_of.sequence)).at::numeric + 1,
-                              2 * synapse.stretch(p_of, p_of.writers_end - p_of.low + 1), p_of.high);
+    RETURN synapse.end_of_run(p_of, (synapse.position_of(p_of.sequence)).at::numeric + 1, synapse.near(p_of),
+                              p_of.high);
 END $$;
 
 -- Whether a row with this id must not get another with the same.

@@ -44,13 +44,24 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.checked_keys', $view$
                                       AND synapse.is_per_cell(indexrelid)) END) AS keys
 $view$); END $$;
 
--- For synapse.shard_triggers. An endpoint says which keys a statement has to claim.
+-- For synapse.shard_triggers. An endpoint says which keys a statement has to claim. These triggers fire in each
+-- replication role, as an index does, and leave out the rows of the daemon.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.key_triggers', $view$
     SELECT relation, name, 'AFTER INSERT OR UPDATE' AS moment,
            CASE WHEN drawn IS NOT NULL THEN 'current_setting(''synapse.ddl_claims'', true) = ''all'''
-                WHEN is_old THEN 'current_setting(''synapse.ddl_claims'', true) <> ''''' END AS condition,
+                WHEN is_old THEN 'current_setting(''synapse.ddl_claims'', true) <> '''''
+                ELSE 'current_setting(''session_replication_role'') <> ''replica'' '
+                     'OR current_setting(''synapse.ddl_claims'', true) <> ''''' END AS condition,
            name AS function, pg_catalog.md5(index_name) COLLATE "default" AS argument
       FROM synapse.checked_keys WHERE relkind = 'r'
+    UNION ALL
+    SELECT relation, ('synapse_shard_deleted_' || attnum)::name, 'AFTER DELETE',
+           pg_catalog.format('current_setting(''transaction_isolation'') = ''repeatable read'' '
+                             'AND synapse.note_deleted(%L, old.%I)', relation, attname),
+           'refuse_new_key', atttypid::text
+      FROM synapse.id_columns JOIN pg_catalog.pg_attribute USING (attnum, attname)
+      JOIN pg_catalog.pg_class c ON c.oid = relation
+     WHERE attrelid = relation AND relkind = 'r'
 $view$); END $$;
 
 -- The parts of queries about an index. `computed` names the key's values for a row of the table, and `parsed` for the
@@ -130,12 +141,20 @@ DECLARE
         'WHERE %9$s AND (%5$s) OFFSET 0) AS found (shard) WHERE get_bit($2, shard) = 1 LIMIT 1; END IF; END',
         synapse.spell_owners_only(k.relation), k.relation::regclass, s.texts, s.computed, s.applies, s.counts, v_given,
         k.shard, s.same);
+    v_id     text := CASE WHEN k.drawn IS NOT NULL
+                          THEN ' ids of ' || (synapse.id_of_key(k.relation, k.index_name)).sequence || ' ' END;
+    v_before text := (SELECT prosrc FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
+                       WHERE tgrelid = k.relation AND starts_with(tgname, 'synapse_shard_key_')
+                         AND tgargs = textsend(md5(k.index_name)) || '\x00'::bytea LIMIT 1);
     v_claim  text := format(
         '#variable_conflict use_column /* %s */ BEGIN IF tg_op = ''UPDATE'' AND record_image_eq(ROW(%s), ROW(%s)) THEN '
-        'RETURN NULL; END IF; PERFORM synapse.claim(tg_relid, %L, %L, tg_op = ''INSERT'', %s, ARRAY[%s]) '
-        'FROM (SELECT %s FROM (SELECT %3$s) AS %9$I WHERE %s OFFSET 0) AS v WHERE %s; RETURN NULL; END',
-        md5(concat_ws(' ', k.index, v_owner::oid, v_finder)), v_old, v_new, k.index_name, k.is_old, s.digest, s.texts,
-        s.computed, (SELECT relname FROM pg_class WHERE oid = k.relation), s.applies, s.counts);
+        'RETURN NULL; END IF; PERFORM synapse.claim(tg_relid, %L, %L, tg_op = ''INSERT'', %L, %s, '
+        'ARRAY[%s], CASE WHEN current_user <> session_user OR current_setting(''role'') <> ''none'' THEN '
+        '(SELECT permit FROM synapse.claim_permits WHERE relation = tg_relid) END) '
+        'FROM (SELECT %s FROM (SELECT %3$s) AS %10$I WHERE %s OFFSET 0) AS v WHERE %s; RETURN NULL; END',
+        md5(concat_ws(' ', k.index, v_owner::oid, v_finder)) || concat(v_id), v_old, v_new, k.index_name, k.is_old,
+        v_id IS NOT NULL, s.digest, s.texts, s.computed, (SELECT relname FROM pg_class WHERE oid = k.relation),
+        s.applies, s.counts);
 BEGIN
     IF v_claim = (SELECT prosrc FROM pg_proc WHERE (proname, pronamespace) = (k.name, 'synapse'::regnamespace)) THEN
         RETURN;
@@ -150,11 +169,13 @@ BEGIN
                    'REVOKE ALL ON FUNCTION synapse.%1$s, synapse.%1$s_finder FROM PUBLIC; '
                    'ALTER FUNCTION synapse.%1$s_finder OWNER TO %4$s',
                    k.name, v_claim, v_finder, v_owner);
-    -- The rows that are there already may meet those of other cells. Subtransactions have later ids.
+    -- The rows that are there already may meet those of other cells, or a sequence that is new to the key.
+    -- Subtransactions have later ids.
     IF synapse.ddl_way() <> 'replay' AND synapse.other_cells() <> '{}' AND pg_relation_size(k.relation) > 0
-       AND EXISTS (SELECT FROM pg_index x, synapse.kinds n
-                    WHERE (indexrelid, relation) = (k.index, k.relation::regclass)
-                      AND (age(x.xmin) BETWEEN -1000000 AND 0 OR age(n.xmin) BETWEEN -1000000 AND 0)) THEN
-        PERFORM synapse.queue_claim(k.relation, k.index_name, false, NULL, NULL);
+       AND (strpos(v_before, v_id) = 0
+            OR EXISTS (SELECT FROM pg_index x, synapse.kinds n
+                        WHERE (indexrelid, relation) = (k.index, k.relation::regclass)
+                          AND (age(x.xmin) BETWEEN -1000000 AND 0 OR age(n.xmin) BETWEEN -1000000 AND 0))) THEN
+        PERFORM synapse.queue_claim(k.relation, k.index_name, false, v_id IS NOT NULL, true, NULL, NULL);
     END IF;
 END $$;

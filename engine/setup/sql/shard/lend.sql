@@ -84,6 +84,7 @@ DECLARE
     v_of    synapse.counting;
     v_at    bigint;
     v_count numeric;
+    v_skips int8multirange := (SELECT ids FROM synapse.skips WHERE sequence = to_regclass(p_name));
 BEGIN
     SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(p_name) AND writes AND in_main;
     IF NOT FOUND OR NOT synapse.is_shared_by_cells(v_of.sequence) THEN
@@ -112,6 +113,10 @@ BEGIN
     SELECT v_at, least(v_at + greatest(v_count, 0) * v_of.step, seqmax) INTO after, upto
       FROM pg_sequence WHERE seqrelid = v_of.sequence;
     PERFORM synapse.await_reserved(v_of.sequence, upto);
+    IF v_skips && int8range(after, upto, '(]') THEN
+        SELECT NULL, NULL INTO after, upto;
+        RETURN;
+    END IF;
     INSERT INTO synapse.loans AS l VALUES (v_of.sequence, upto)
     ON CONFLICT (sequence) DO UPDATE SET upto = excluded.upto WHERE l.upto < excluded.upto;
 EXCEPTION WHEN lock_not_available OR sequence_generator_limit_exceeded THEN
@@ -168,6 +173,8 @@ BEGIN
                               100000000 / v_cells, (q.last - q.reserved) / q.step / 20 / v_cells));
         v_after := greatest(q.reserved + q.step * trunc(least(greatest(1000, 30 * q.pace), v_size * v_cells)),
                             (SELECT max(upto) FROM synapse.lent_spares WHERE sequence = q.sequence));
+        v_size := least(v_size, (SELECT div(min(lower(it)) - 1 - v_after, q.step) FROM synapse.skips, unnest(ids) AS it
+                                  WHERE sequence = q.sequence AND upper(it) - 1 > v_after));
         IF q.reserved IS NULL OR v_size < 1 OR v_after + v_size * q.step > q.last THEN
             DELETE FROM synapse.lent_spares WHERE (sequence, cell) = (q.sequence, q.cell);
             CONTINUE;

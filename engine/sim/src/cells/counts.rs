@@ -51,6 +51,9 @@ pub enum Event {
     /// `main` has gone on through spare numbers.
     #[error("returned spare ids")]
     SpareReturned,
+    /// A row has got an id that its client has chosen.
+    #[error("explicit ids")]
+    ExplicitId,
     /// A search has found its value in another cell.
     #[error("values that another cell had")]
     Duplicate,

@@ -114,6 +114,8 @@ pub(super) struct Database {
     pub(super) spare: Option<Spare>,
     /// In `main`: how far the sequence is reserved, with all spare numbers.
     pub(super) reserved: i64,
+    /// There too: how many of the ids to skip that reservation has.
+    pub(super) skips: usize,
 }
 
 impl Database {
@@ -133,6 +135,7 @@ impl Database {
             digests: [0; CELLS_MAX],
             spare: None,
             reserved: 0,
+            skips: 0,
         }
     }
 

@@ -3,6 +3,7 @@
 //! The application does not set it, and a block lasts until the cell's next loan.
 
 mod borrower;
+pub(super) mod explicit;
 mod lender;
 
 use std::cell::{Cell as Shared, RefCell};
@@ -11,6 +12,7 @@ use std::rc::Rc;
 
 use synapse_shard_map::{Block, Borrower, Need, Shard, Version, Want};
 
+use self::explicit::{Generator, Generators, Table};
 use self::lender::Counter;
 use super::database::shards;
 use super::moves::Failure;
@@ -28,6 +30,9 @@ pub(super) struct Sequence {
     /// How many loans of `main` it has taken.
     lent: Shared<u32>,
     rules: Borrower<()>,
+    /// Its daemon answers one request at a time.
+    is_serving: Shared<bool>,
+    generators: Generators,
 }
 
 /// What clients have got.
@@ -35,6 +40,7 @@ pub(super) struct Sequence {
 pub(super) struct Drawn {
     all: BTreeSet<i64>,
     last: BTreeMap<Shard, i64>,
+    table: Table,
 }
 
 /// The work of a term's daemon.
@@ -84,13 +90,21 @@ impl Row {
         })
     }
 
+    /// Its shard, if it can commit. Its transaction would have held up a move.
+    fn standing(&self) -> Option<Shard> {
+        let is_unmoved = self.writer.term.newest().placement.version == self.version;
+        // Its commit would have taken the earlier ones to a quorum.
+        let is_known = self.writer.term.newest().spare == self.writer.term.standing().spare;
+        self.shard
+            .filter(|shard| is_unmoved && is_known && writes(&self.writer, *shard))
+    }
+
     fn commit(&self, numbers: Block) {
-        let Row { writer, shard, version } = self;
-        // Its transaction would have held up a move.
-        let is_unmoved = writer.term.newest().placement.version == *version;
-        if let Some(shard) = shard.filter(|shard| is_unmoved && writes(writer, *shard)) {
-            let before = writer.world.drawn.borrow_mut().last.insert(shard, numbers.upto);
-            (writer.world).require(Law::IdsAscend, before.is_none_or(|before| before <= numbers.after));
+        let world = &self.writer.world;
+        if let Some(shard) = self.standing().filter(|_| !explicit::is_refused(&self.writer, numbers)) {
+            let before = world.drawn.borrow_mut().last.insert(shard, numbers.upto);
+            world.require(Law::IdsAscend, before.is_none_or(|before| before <= numbers.after));
+            (numbers.after + 1..=numbers.upto).for_each(|id| explicit::commit(world, id, shard));
         }
     }
 }
@@ -101,12 +115,15 @@ pub(super) async fn draw(world: Rc<World>) {
         world.pause(15).await;
         let Some(row) = Row::any(&world) else { continue };
         let other = Row::any(&world).filter(|it| it.writer.number != row.writer.number && world.strikes(3));
+        let generator = Generator::begin(&row.writer, other.is_some());
         if let Some(other) = other {
             let is_inserted = insert_divided(&row.writer, &other).await.is_ok();
             world.count(Event::DrawnForOther, is_inserted);
         } else if let Ok(numbers) = next(&row.writer).await {
+            explicit::dawdle(&world).await;
             row.commit(numbers);
         }
+        drop(generator);
     }
 }
 
@@ -119,13 +136,17 @@ async fn insert_divided(drawing: &Writer, row: &Row) -> Result<(), Failure> {
     if !world.has(Mutant::DrawnFromOldBlock) {
         await_main(drawing).await?;
     }
+    if drawing.number == 0 {
+        lender::pass_own_ids(drawing);
+    }
     let numbers = next(drawing).await?;
     if !world.has(Mutant::SpareGivenAway) {
         await_report(drawing).await?;
     }
     if row.writer.number > 0 && !world.has(Mutant::GivenIdUnpassed) {
-        ask(&row.writer, 0, Some(numbers.upto)).await?;
+        ask(&row.writer, 0, Passes::Given(numbers.upto)).await?;
     }
+    explicit::dawdle(world).await;
     // The branch of the drawing cell has to commit too.
     (drawing.term.is_open() && !drawing.term.is_lost.get())
         .then(|| row.commit(numbers))
@@ -140,9 +161,13 @@ async fn await_report(writer: &Writer) -> Result<(), Failure> {
 }
 
 async fn await_main(writer: &Writer) -> Result<(), Failure> {
+    await_loan(writer, Passes::Nothing).await
+}
+
+async fn await_loan(writer: &Writer, passes: Passes) -> Result<(), Failure> {
     let (lent, before) = (&writer.term.sequence.lent, writer.term.sequence.lent.get());
     if writer.number > 0 {
-        ask(writer, 0, None).await?;
+        ask(writer, 0, passes).await?;
     }
     (writer.number == 0 || lent.get() > before).then_some(()).ok_or(Failure)
 }
@@ -166,8 +191,31 @@ fn writes(writer: &Writer, shard: Shard) -> bool {
     term.is_open() && !term.is_lost.get() && has_it == [true; 2]
 }
 
-async fn ask(writer: &Writer, count: i64, given: Option<i64>) -> Result<(), Failure> {
-    let Sequence { block, rules, .. } = &writer.term.sequence;
+/// A number above which a loan has to lie.
+#[derive(Clone, Copy)]
+enum Passes {
+    Nothing,
+    /// [`Want::floor`].
+    Floor(i64),
+    /// [`Need::given`].
+    Given(i64),
+}
+
+async fn ask(writer: &Writer, count: i64, passes: Passes) -> Result<(), Failure> {
+    let Sequence {
+        block,
+        rules,
+        is_serving,
+        ..
+    } = &writer.term.sequence;
+    while is_serving.replace(true) {
+        writer.world.pause(5).await;
+    }
+    let (floor, given) = match passes {
+        Passes::Nothing => (None, None),
+        Passes::Floor(id) => (Some(id), None),
+        Passes::Given(id) => (None, Some(id)),
+    };
     let extension = block.get().map(|(left, _)| Block {
         after: left.upto,
         upto: left.upto.max(left.after + count),
@@ -177,7 +225,7 @@ async fn ask(writer: &Writer, count: i64, given: Option<i64>) -> Result<(), Fail
             name: (),
             count,
             extension,
-            floor: None,
+            floor,
         },
         step: 1,
         is_exact: false,
@@ -185,7 +233,9 @@ async fn ask(writer: &Writer, count: i64, given: Option<i64>) -> Result<(), Fail
         of_main: 0,
         given,
     };
-    rules.serve(writer, vec![need]).await.map(drop)
+    let served = rules.serve(writer, vec![need]).await;
+    is_serving.set(false);
+    served.map(drop)
 }
 
 async fn borrowed(writer: &Writer) -> Result<Block, Failure> {
@@ -196,7 +246,7 @@ async fn borrowed(writer: &Writer) -> Result<Block, Failure> {
             .filter(|(left, is_fresh)| *is_fresh && left.after < left.upto)
     };
     if usable().is_none() || writer.world.strikes(8) {
-        ask(writer, 1 + 2 * i64::from(writer.world.strikes(2)), None).await?;
+        ask(writer, 1 + 2 * i64::from(writer.world.strikes(2)), Passes::Nothing).await?;
     }
     let (Block { after, upto }, _) = usable().ok_or(Failure)?;
     block.set(Some((Block { after: after + 1, upto }, true)));

@@ -208,6 +208,10 @@ impl Host for Writer {
         Ok(self.await_late_commits().await.is_ok())
     }
 
+    async fn skip_ids(&self) -> Result<(), Failure> {
+        loans::explicit::before_move(self).await
+    }
+
     async fn report_ids(&self) -> Result<(), Failure> {
         loans::before_giving(self).await
     }

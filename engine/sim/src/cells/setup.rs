@@ -143,6 +143,21 @@ pub enum Mutant {
     /// The row's cell goes on with the numbers that it had.
     GivenIdUnpassed,
 
+    /// The search for an explicit id does not wait for the transactions that generate ids.
+    GeneratorNotAwaited,
+    /// A cell keeps the block that has the id.
+    BlockKeepsId,
+    /// It keeps such spare numbers.
+    SpareKeepsId,
+    /// A statement commits although it has outrun an id that the sequence has to skip.
+    SkipOutrun,
+    /// A reservation leaves out those ids.
+    SkipsUnreserved,
+    /// Each cell searches for an explicit id only once.
+    SearchedOnce,
+    /// The row's cell looks into its block only before `main` has heard of the id.
+    OwnCellSettledEarly,
+
     /// A statement searches for its unique value before it has claimed that.
     SearchedBeforeClaim,
     /// A search does not wait for open claims.

@@ -3,9 +3,9 @@ use super::{Counts, Event, Law, Mutant, Setup, run};
 const SEEDS: u64 = 2_000;
 
 /// Some seed breaks this law with the flaw, and none without it.
-fn find(flawed: Setup, law: Law) {
+fn find(flawed: Setup, law: Law, mut seeds: impl Iterator<Item = u64>) {
     let breaks = |seed: &u64| run(*seed, flawed).is_err_and(|it| it.0.contains(&law));
-    let seed = (0..20 * SEEDS)
+    let seed = seeds
         .find(breaks)
         .unwrap_or_else(|| panic!("{flawed:?} does not break: {law}"));
     println!("seed {seed:>5}: {flawed:?}");
@@ -25,6 +25,7 @@ fn find_each(mutants: &[(Mutant, Law)]) {
                 ..Setup::default()
             },
             law,
+            0..20 * SEEDS,
         );
     }
 }
@@ -48,6 +49,7 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::SpareUsed,
         Event::SpareReturned,
         Event::DrawnForOther,
+        Event::ExplicitId,
         Event::Failover,
         Event::Replaced,
         Event::Point,
@@ -213,4 +215,22 @@ fn each_promise_in_a_loan_is_needed() {
         (Mutant::SpareGivenAway, Law::IdsAscend),
         (Mutant::GivenIdUnpassed, Law::IdsAscend),
     ]);
+}
+
+#[test]
+fn each_promise_for_an_explicit_id_is_needed() {
+    let mutants = [
+        Mutant::GeneratorNotAwaited,
+        Mutant::BlockKeepsId,
+        Mutant::SpareKeepsId,
+        Mutant::SkipOutrun,
+        Mutant::SkipsUnreserved,
+        Mutant::SearchedOnce,
+        Mutant::OwnCellSettledEarly,
+    ];
+    for mutant in mutants.map(Some) {
+        // Only these seeds have such clients.
+        let seeds = (6..20 * SEEDS).step_by(8);
+        find(Setup { mutant, trace: false }, Law::OneRowForValue, seeds);
+    }
 }

@@ -37,6 +37,8 @@ pub(super) enum Workload {
     OwnPorts,
     /// Cells draw from one sequence, which `main` lends.
     Loans,
+    /// Clients also choose ids of that sequence themselves.
+    ExplicitIds,
     /// Clients want the same values of a unique key.
     Claims,
     /// A row changes its shard key, while others write it without that.
@@ -124,6 +126,7 @@ impl World {
         let chosen = shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0);
         let by_seed = [
             (seed % 4 == 2, Workload::Loans),
+            (seed % 8 == 6, Workload::ExplicitIds),
             (seed % 7 == 5, Workload::Claims),
             (seed % 5 == 4, Workload::Departures),
         ];

@@ -53,7 +53,7 @@ impl Writer {
         self.world.soon(|| self.term.certain.get() >= commit).await
     }
 
-    fn present(world: &Rc<World>, number: usize) -> Self {
+    pub(super) fn present(world: &Rc<World>, number: usize) -> Self {
         Writer {
             world: Rc::clone(world),
             term: world.cells[number].term(),

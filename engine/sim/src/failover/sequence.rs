@@ -40,7 +40,7 @@ pub(super) async fn reserve_ahead(daemon: Rc<Daemon>) {
         let is_due = daemon.memory().lock().fence().is_some() && reserved - last < AHEAD / 2;
         let reserved = last + AHEAD;
         if is_due
-            && reserve(&*daemon, epoch, [(NAME.to_owned(), reserved)].into())
+            && reserve(&*daemon, epoch, [(NAME.to_owned(), reserved)].into(), Vec::new())
                 .await
                 .is_ok()
             && sequence.get().epoch == epoch

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Sources, Use};
 use synapse_shard_sql::{
-    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, KeyType, Loans, LooseKey, Numbered, Relation, Sharded,
-    Tables, UniqueKey,
+    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, Generated, KeyType, Loans, LooseKey, Numbered,
+    Relation, Sharded, Tables, UniqueKey,
 };
 use tokio_postgres::{Client, Row};
 
@@ -24,7 +24,8 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
     UNION ALL SELECT tgname FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_key_') \
     UNION ALL SELECT concat(relowner, relacl, relrowsecurity, relhassubclass, p.xmin) FROM synapse.kinds JOIN pg_class c ON c.oid = relation \
                LEFT JOIN pg_policy p ON polrelid = relation \
-    UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
+    UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation \
+    UNION ALL SELECT seqrelid::text FROM pg_sequence WHERE seqincrement < 0 OR seqcache > 1 OR seqcycle \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
 const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
@@ -75,8 +76,10 @@ const CHECKED_KEYS: &str = r"
                          AND (lanname <> 'plpgsql' AND proname <> 'moddatetime'
                               OR prosrc ~* '\minto\s+(strict\s+)?new\M|\mnew\s*:?=|\mreturn\s+(?!(new|old|null)\s*;)\S'
                               OR EXISTS (SELECT FROM regexp_matches(prosrc, '(?:;|\mbegin|\mthen|\melse|\mloop|\n)\s*new\W{1,3}(\w+)\W?\s*:?=', 'gi') m
-                                          WHERE lower(m[1]) IN (SELECT lower(it) FROM unnest(columns) AS it))))
+                                          WHERE lower(m[1]) IN (SELECT lower(it) FROM unnest(columns) AS it)))),
+           atttypid = 'uuid'::regtype OR never_repeats, (SELECT relname::text FROM pg_class WHERE oid = sequence)
       FROM synapse.checked_keys LEFT JOIN pg_attribute a ON (attrelid, attnum) = (root, drawn)
+      LEFT JOIN synapse.id_columns i (of_table, of_column, _, sequence) ON (of_table, of_column) = (root, drawn)
       JOIN pg_class c ON c.oid = ANY (relation || ARRAY(SELECT pg_partition_ancestors(relation)::oid))";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
@@ -163,9 +166,15 @@ async fn checked_keys(session: &Client) -> Result<CheckedKeys, Error> {
     let mut all = CheckedKeys::new();
     for row in session.query(CHECKED_KEYS, &[]).await? {
         let position = usize::try_from(row.try_get::<_, i64>(3)?).unwrap_or_default();
+        let (may_repeat, sequence) = (row.try_get::<_, Option<bool>>(5)? != Some(true), row.try_get(6)?);
         all.entry(row.try_get(0)?).or_default().push(CheckedKey {
             columns: row.try_get(1)?,
-            drawn: row.try_get::<_, Option<String>>(2)?.map(|name| (name, position)),
+            drawn: row.try_get::<_, Option<String>>(2)?.map(|column| Generated {
+                column,
+                position,
+                sequence,
+                may_repeat,
+            }),
             is_computed: row.try_get(4)?,
         });
     }

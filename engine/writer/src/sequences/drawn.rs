@@ -6,11 +6,12 @@ use std::time::Duration;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_context::sql;
 use synapse_engine_failover::DISK_TIMEOUT;
-use synapse_engine_failover::sequences::Reservation;
+use synapse_engine_failover::sequences::{Reservation, Skip};
 use synapse_engine_identity::NodeId;
 use synapse_engine_setup::{align_sequences, guard_tables, has_writer_sequences};
 use tokio::time::timeout;
 use tokio_postgres::Client;
+use tokio_postgres::types::FromSqlOwned;
 
 use crate::digest::digest;
 use crate::error::Error;
@@ -25,7 +26,7 @@ const STILL_ALONE: &str = "SELECT FROM synapse.reserved JOIN pg_class c ON c.oid
 /// The name of a sequence, a place, and the last number that may have been drawn there.
 pub(crate) type Drawn = Vec<(String, i32, i64)>;
 
-async fn read(session: &Client, from: &str) -> Result<Drawn, Error> {
+async fn read<T: FromSqlOwned>(session: &Client, from: &str) -> Result<Vec<(String, T, i64)>, Error> {
     let rows = session
         .query_typed(&format!("SELECT * FROM {from} ORDER BY 1"), &[])
         .await?;
@@ -52,7 +53,26 @@ pub(super) async fn note(session: &Client, drawn: Drawn, is_exact: bool) -> Resu
 /// In the database it outlasts a sequence's new name, and is part of a backup.
 pub(crate) async fn note_reserved(session: &Client, reservation: &Reservation) -> Result<(), Error> {
     let drawn = reservation.ends.iter().map(|(name, end)| (name.clone(), WRITERS, *end));
-    note(session, drawn.collect(), true).await
+    note(session, drawn.collect(), true).await?;
+    if has_skips(session).await? {
+        let (names, firsts, lasts): (Vec<_>, Vec<_>, Vec<_>) = reservation.skips.iter().cloned().collect();
+        let sql = "SELECT synapse.note_skips($1, $2, $3)";
+        session.execute(sql, &[&names, &firsts, &lasts]).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn skips(session: &Client) -> Result<Vec<Skip>, Error> {
+    match has_skips(session).await? {
+        true => read(session, "synapse.known_skips()").await,
+        false => Ok(Vec::new()),
+    }
+}
+
+/// The schema of version 0.2.0 has none.
+async fn has_skips(session: &Client) -> Result<bool, Error> {
+    let sql = "SELECT to_regclass('synapse.skips') IS NOT NULL";
+    Ok(session.query_typed_one(sql, &[]).await?.try_get(0)?)
 }
 
 pub(super) async fn know_of_writers(session: &Client) -> Result<(), Error> {
@@ -69,7 +89,7 @@ pub(crate) async fn own_unless(local: &Local, known: u64) -> Result<Option<Drawn
         read(&session, "synapse.own_drawn()").await
     };
     // Questions that wait for a server that hangs would fill the link.
-    let own = timeout(DISK_TIMEOUT, own).await.map_err(Error::TimedOut)??;
+    let own: Drawn = timeout(DISK_TIMEOUT, own).await.map_err(Error::TimedOut)??;
     Ok((digest(&own) != known).then_some(own))
 }
 

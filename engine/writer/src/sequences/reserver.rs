@@ -69,7 +69,7 @@ impl Reserver {
                 .await?
                 .into_iter()
                 .map(|(name, _, end)| (name, end));
-            reserve(host, self.epoch, ends.collect())
+            reserve(host, self.epoch, ends.collect(), drawn::skips(&self.session).await?)
                 .await
                 .map_err(Error::Protocol)?;
         }

@@ -304,6 +304,10 @@ impl Host for Term {
         Ok(what.is_none())
     }
 
+    async fn skip_ids(&self) -> Result<(), StepError> {
+        self.here(crate::loans::skip_own_ids(&self.node).await)
+    }
+
     async fn report_ids(&self) -> Result<(), StepError> {
         self.here(self.borrower.before_giving().await)
     }

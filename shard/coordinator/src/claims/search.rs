@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_map::{Searching, Shard, ShardSet, Sighting};
+use synapse_shard_map::{LoanRole, Searching, SearchingIds, Shard, ShardSet, Sighting, find_claimed, find_explicit_id};
 use synapse_shard_relay::{InternalSql, Row};
 
+use crate::admission::admit;
 use crate::branches::ask::{Asker, Cancel, Failure, all_or_worst};
 use crate::branches::{Branches, note_begin};
 use crate::claims::OnConflict;
@@ -22,9 +23,30 @@ const SEARCH: &str = "SELECT * FROM synapse.search_claims($1, $2, $3, $4)";
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE";
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// Some claims of one cell.
+pub(super) struct Batch {
+    pub(super) cell: CellName,
+    pub(super) claims: String,
+    /// The shards that their cell serves.
+    pub(super) own: ShardSet,
+    pub(super) has_more: bool,
+    pub(super) ids: Ids,
+    /// Whether the session's role may not see them, because a `SECURITY DEFINER` function has made them.
+    pub(super) is_hidden: bool,
+}
+
+/// Whether some claims are ids of a sequence that the cells share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ids {
+    None,
+    /// `main` lends none of them to their own cell any more.
+    Passed,
+    Ahead,
+}
+
 pub(super) struct Search<'s, 'a, C: Cells> {
     pub(super) branches: &'s mut Branches<'a, C>,
-    batch: &'s str,
+    batch: &'s Batch,
     on_conflict: OnConflict,
     /// Whether it is the victim of any circle of waits.
     pub(super) yields: bool,
@@ -40,7 +62,7 @@ enum Place {
 }
 
 impl<'s, 'a, C: Cells> Search<'s, 'a, C> {
-    pub(super) fn new(branches: &'s mut Branches<'a, C>, batch: &'s str, on_conflict: OnConflict) -> Self {
+    pub(super) fn new(branches: &'s mut Branches<'a, C>, batch: &'s Batch, on_conflict: OnConflict) -> Self {
         Search {
             branches,
             batch,
@@ -48,6 +70,21 @@ impl<'s, 'a, C: Cells> Search<'s, 'a, C> {
             yields: true,
             paused: None,
         }
+    }
+
+    /// The shard that has one of the values.
+    pub(super) async fn find(&mut self) -> Result<Option<Shard>, Failure> {
+        match self.batch.ids {
+            Ids::Passed | Ids::Ahead => find_explicit_id(self, self.batch.own).await,
+            Ids::None => find_claimed(self, self.batch.own).await,
+        }
+    }
+
+    async fn ask(&mut self, shards: ShardSet, cells: BTreeSet<CellName>) -> Result<Vec<Sighting>, Failure> {
+        let lent = &cells - &self.branches.connections.cells();
+        let found = self.ask_twice(shards, cells, &lent).await;
+        self.branches.give_back(&lent);
+        found
     }
 
     /// Most searches need not wait. So only the second round is made known to the search for deadlocks.
@@ -70,13 +107,20 @@ impl<'s, 'a, C: Cells> Search<'s, 'a, C> {
         for cell in &cells - lent {
             self.branches.turn_in(cell)?;
         }
-        for waits in [false, true] {
+        // A lent connection begins its transaction by itself only in the second round, and an admission needs that.
+        for waits in [false, true].into_iter().skip(self.batch.is_hidden.into()) {
             if waits && !cells.is_empty() {
                 self.branches.read_first(Begin::Plain).await?;
             }
             let reports = self.on_conflict != OnConflict::Fails;
-            let values = [self.batch, &shards.bits(), &waits.to_string(), &reports.to_string()];
-            let search = InternalSql::Kept(SEARCH.to_owned(), values.map(String::from).into());
+            let values = [
+                self.batch.claims.clone(),
+                shards.bits(),
+                waits.to_string(),
+                reports.to_string(),
+            ];
+            let search = InternalSql::Kept(SEARCH.to_owned(), values.into());
+            let hidden = self.batch.is_hidden.then_some(self.batch.claims.as_str());
             let (host, asker, mut asked) = (self.branches.host, self.branches.asker(), Vec::new());
             for connection in self.branches.connections.all_mut() {
                 let cell = connection.node().cell();
@@ -86,7 +130,12 @@ impl<'s, 'a, C: Cells> Search<'s, 'a, C> {
                     Place::Branch
                 };
                 if cells.contains(&cell) {
-                    asked.push(search_on((host, &asker), connection, (place, waits), search.clone()));
+                    asked.push(search_on(
+                        (host, &asker),
+                        connection,
+                        (place, waits),
+                        (search.clone(), hidden),
+                    ));
                 }
             }
             host.yields(waits && self.yields);
@@ -107,10 +156,7 @@ impl<C: Cells> Searching for Search<'_, '_, C> {
 
     async fn search(&mut self, shards: ShardSet) -> Result<Vec<Sighting>, Failure> {
         let cells = BTreeSet::from_iter(serving(&believe_map(self.branches), shards));
-        let lent = &cells - &self.branches.connections.cells();
-        let found = self.ask_twice(shards, cells, &lent).await;
-        self.branches.give_back(&lent);
-        found
+        self.ask(shards, cells).await
     }
 
     async fn pause(&mut self) -> Result<(), Failure> {
@@ -127,12 +173,23 @@ impl<C: Cells> Searching for Search<'_, '_, C> {
     }
 }
 
+impl<C: Cells> SearchingIds for Search<'_, '_, C> {
+    async fn search_in(&mut self, role: LoanRole, shards: ShardSet) -> Result<Vec<Sighting>, Failure> {
+        let done = Some(self.batch.cell).filter(|_| self.batch.ids == Ids::Passed);
+        let is_asked = |cell: &CellName| Some(*cell) != done && cell.is_main() == (role == LoanRole::Lends);
+        self.branches.cells.follow_map();
+        let all = self.branches.state().map.iter().flat_map(|map| map.placements());
+        let cells = all.map(|placement| placement.cell).filter(is_asked).collect();
+        self.ask(shards, cells).await
+    }
+}
+
 /// `None` if it would have had to wait. Afterwards a lent connection has no transaction, and a branch that has waited is as it was.
 async fn search_on<H: Host>(
     (host, asker): (&H, &Asker<'_, H>),
     connection: &mut impl Connection,
     (place, waits): (Place, bool),
-    search: InternalSql,
+    (search, hidden): (InternalSql, Option<&str>),
 ) -> Result<Option<(CellName, Sighting)>, Failure> {
     let (cell, kept) = (connection.node().cell(), InternalSql::kept);
     let (queries, end) = match (place, waits) {
@@ -150,6 +207,9 @@ async fn search_on<H: Host>(
             (vec![search], Some("ROLLBACK TO synapse_search; RELEASE synapse_search"))
         }
     };
+    if let Some(claims) = hidden {
+        admit(connection, claims).await?;
+    }
     let answer = asker.ask_all(connection, &queries, Cancel::Allowed).await;
     let end = end.or((place == Place::Lent && answer.is_err()).then_some("ROLLBACK"));
     if let Some(sql) = end.filter(|_| !matches!(answer, Err(Failure::Lost)))

@@ -60,6 +60,7 @@ impl Borrowing for Writer {
             Some((left, _)) if left.upto > new.after => return Ok(Vec::new()),
             Some(_) | None => block.set(Some((new, true))),
         }
+        self.world.trace(self.number, format_args!("takes {:?}", loans[0]));
         (self.term.sequence.lent).update(|lent| lent + u32::from(!loans[0].is_spare));
         Ok(Vec::new())
     }

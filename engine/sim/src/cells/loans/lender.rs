@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Block, Lending, Recall, Recalls, Returned, Settled, Spare, SpareId, Want, make_room};
 
+use super::explicit;
 use crate::cells::moves::Failure;
 use crate::cells::writer::Writer;
 use crate::cells::{Event, Mutant};
@@ -13,6 +14,8 @@ use crate::cells::{Event, Mutant};
 const AHEAD: i64 = 3;
 const DISTANCE: i64 = 8;
 const SPARE: i64 = 6;
+/// Up to this distance it leaps over an explicit id at once.
+const NEAR: i64 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -30,6 +33,9 @@ pub(super) struct Counter {
     spares: BTreeMap<CellName, State>,
     /// How often the transactions were ended that had drawn.
     ended: u32,
+    /// How many of the world's ids to skip it knows, and how many of these are reserved.
+    skips: usize,
+    reserved_skips: usize,
 }
 
 impl State {
@@ -53,9 +59,10 @@ impl Counter {
 
 /// A term goes on above all that earlier ones have reserved.
 fn with<T>(writer: &Writer, look: impl FnOnce(&mut Counter) -> T) -> T {
-    let at = writer.term.newest().reserved;
+    let newest = writer.term.newest();
     let taken_over = || Counter {
-        at,
+        at: newest.reserved,
+        skips: newest.skips,
         ..Counter::default()
     };
     look(writer.term.sequence.counter.borrow_mut().get_or_insert_with(taken_over))
@@ -63,9 +70,14 @@ fn with<T>(writer: &Writer, look: impl FnOnce(&mut Counter) -> T) -> T {
 
 /// One round of the session that reserves.
 pub(super) async fn reserve(writer: &Writer) -> Result<(), Failure> {
-    let planned = with(writer, |counter| {
+    let (planned, skips) = with(writer, |counter| {
+        for id in explicit::skips(writer, counter.skips) {
+            if id <= counter.top().max(counter.at + NEAR / 2) {
+                counter.at = counter.at.max(id);
+            }
+        }
         counter.planned = counter.at + AHEAD;
-        counter.planned
+        (counter.planned, counter.skips)
     });
     make_room(writer).await?;
     let told = with(writer, |counter| {
@@ -79,8 +91,12 @@ pub(super) async fn reserve(writer: &Writer) -> Result<(), Failure> {
                 },
                 is_used: false,
             };
-            let state = counter.spares.get_mut(&cell).filter(|state| **state == State::Wanted);
-            state.into_iter().for_each(|state| *state = State::Placed(spare));
+            if counter.spares[&cell] == State::Wanted {
+                match has_skip(writer, counter.skips, spare.numbers) {
+                    true => counter.spares.remove(&cell),
+                    false => counter.spares.insert(cell, State::Placed(spare)),
+                };
+            }
         }
         let top = if writer.world.has(Mutant::SparesUnreserved) {
             0
@@ -89,10 +105,18 @@ pub(super) async fn reserve(writer: &Writer) -> Result<(), Failure> {
         };
         planned.max(counter.at).max(top)
     });
-    let commit = writer.term.commit(|database| database.reserved = told);
+    let told = (
+        told,
+        if writer.world.has(Mutant::SkipsUnreserved) {
+            0
+        } else {
+            skips
+        },
+    );
+    let commit = (writer.term).commit(|database| (database.reserved, database.skips) = told);
     writer.is_soon_certain(commit).await.then_some(()).ok_or(Failure)?;
     with(writer, |counter| {
-        counter.reserved = planned;
+        (counter.reserved, counter.reserved_skips) = (planned, skips);
         for state in counter.spares.values_mut() {
             if let State::Placed(spare) = *state {
                 *state = State::Lent(spare);
@@ -105,6 +129,9 @@ pub(super) async fn reserve(writer: &Writer) -> Result<(), Failure> {
 /// A transaction draws so many numbers, and waits until they are reserved.
 pub(super) async fn draw(writer: &Writer, count: i64) -> Result<Block, Failure> {
     let (numbers, ended) = take(writer, count);
+    if has_skip(writer, with(writer, |counter| counter.skips), numbers) && !writer.world.has(Mutant::SkipOutrun) {
+        return Err(Failure);
+    }
     let is_reserved = || with(writer, |counter| counter.reserved >= numbers.upto);
     let stands = writer.world.soon(is_reserved).await && with(writer, |counter| counter.ended == ended);
     stands.then_some(numbers).ok_or(Failure)
@@ -119,7 +146,51 @@ fn take(writer: &Writer, count: i64) -> (Block, u32) {
     })
 }
 
+fn has_skip(writer: &Writer, known: usize, numbers: Block) -> bool {
+    (explicit::skips(writer, known).iter()).any(|id| explicit::has(numbers, *id))
+}
+
+pub(super) fn position(writer: &Writer) -> i64 {
+    with(writer, |counter| counter.at)
+}
+
+/// Comes before numbers go to another cell, whose index lacks the ids of this one.
+pub(super) fn pass_own_ids(writer: &Writer) {
+    with(writer, |counter| {
+        for id in explicit::ids_above(writer, counter.at) {
+            if id <= counter.at + NEAR {
+                counter.at = id;
+            }
+        }
+    });
+}
+
+/// Returns when the sequence will not give this id, as `skips.sql` has it. `is_own`: a row of this cell has it.
+pub(super) async fn skip(writer: &Writer, id: i64, is_own: bool) -> Result<(), Failure> {
+    let may_stay = is_own && writer.term.newest().placement.moving.is_none();
+    let (at, skips) = with(writer, |counter| {
+        if id > counter.at + NEAR {
+            counter.skips = explicit::add_skip(writer, id);
+        } else if !may_stay || counter.numbers().any(|it| it.after < id) {
+            counter.at = counter.at.max(id);
+        }
+        (counter.at.min(id), counter.skips)
+    });
+    let is_reserved = || {
+        with(writer, |counter| {
+            counter.reserved >= at && counter.reserved_skips >= skips
+        })
+    };
+    writer.world.soon(is_reserved).await.then_some(()).ok_or(Failure)
+}
+
 pub(super) async fn lend(writer: Writer, want: Want<()>) -> Result<Block, Failure> {
+    (writer.world).trace(
+        0,
+        format_args!("term {} lends above {}", writer.term.number, position(&writer)),
+    );
+    with(&writer, |counter| counter.at = counter.at.max(want.floor.unwrap_or(0)));
+    pass_own_ids(&writer);
     let extension = want
         .extension
         .filter(|it| with(&writer, |counter| counter.at == it.after));

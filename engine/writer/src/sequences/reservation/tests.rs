@@ -10,9 +10,13 @@ fn only_a_later_reservation_replaces_the_stored_one_or_a_damaged_file() {
     let offer = |incarnation, version| {
         let ends = [("public.t_id_seq".to_owned(), 41)].into();
         let file = ReservationFile::new(dir.path(), Incarnation(incarnation));
-        file.update(Arc::new(Reservation { version, ends }))
-            .map(|it| it.version)
-            .ok()
+        file.update(Arc::new(Reservation {
+            version,
+            ends,
+            ..Reservation::default()
+        }))
+        .map(|it| it.version)
+        .ok()
     };
     fs::write(&path, &GOLDEN[..20]).unwrap();
     assert_eq!(offer(7, (0, 0)), None);
