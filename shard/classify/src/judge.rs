@@ -31,6 +31,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             route: None,
             controls: Vec::new(),
             takes_lock: false,
+            writes_later: false,
             literals_matter: false,
         };
         let mut judge = Judge {
@@ -87,6 +88,7 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
         route: catalog.tables.as_ref().map(|_| Arc::new(Route::unparsed())),
         controls: Vec::new(),
         takes_lock: false,
+        writes_later: false,
         literals_matter: true,
     }
 }
@@ -219,6 +221,7 @@ impl Judge<'_> {
             Node::DiscardStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::DeclareCursorStmt(cursor) => {
                 let effect = self.statement(cursor.query()).max(Effect::Local);
+                self.verdict.writes_later |= effect >= Effect::Write;
                 self.leaves((cursor.options & WITH_HOLD != 0).then_some(SessionEffect::Pins), effect)
             }
             Node::LoadStmt(_) => self.leaves([SessionEffect::PinsForGood], Effect::Local),

@@ -161,6 +161,8 @@ pub struct Verdict {
     pub controls: Vec<Control>,
     /// Whether it may take an advisory lock, or locks a table against writers.
     pub takes_lock: bool,
+    /// Whether it declares a cursor whose query may write. That happens only when the rows are fetched.
+    pub writes_later: bool,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
 }

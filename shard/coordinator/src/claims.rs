@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Effect, Verdict};
 use synapse_shard_map::{Shard, ShardSet};
-use synapse_shard_relay::{Bound, Keep, Problem, Status};
+use synapse_shard_relay::{Bound, Keep, Problem, Sent, Status};
 use synapse_shard_router::Schema;
-use synapse_shard_sql::Claims;
+use synapse_shard_sql::{Claims, Route};
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
@@ -98,6 +98,18 @@ fn wanted(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
         Claims::None | Claims::Given => Some("SET LOCAL synapse.ddl_claims = 'given'"),
         Claims::IfKeysAreNew | Claims::All => Some("SET LOCAL synapse.ddl_claims = 'all'"),
     }
+}
+
+/// No search would follow a `FETCH`, or the commit that reads a cursor `WITH HOLD` to its end.
+pub(crate) fn refuse_cursor(turn: &mut Turn<'_>, route: &Route, verdict: Option<&Verdict>) -> Sent {
+    let claims_later =
+        verdict.is_some_and(|it| it.writes_later) && route.has_sharded_code && route.claims >= Claims::Given;
+    if !claims_later || turn.has_failed() {
+        return Ok(());
+    }
+    let what = "a cursor cannot run code that may give a value to a unique key of a sharded table";
+    let problem = Problem::new("0A000", what).hint("Run the query without a cursor.");
+    turn.binding.refuse_statement(problem)
 }
 
 pub(crate) fn lacks_setting(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdict) -> bool {

@@ -15,7 +15,7 @@ use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
-use crate::{broadcast, departures, each_cell, locate, multi_cell, one_cell, search_path, seed};
+use crate::{broadcast, claims, departures, each_cell, locate, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -66,6 +66,7 @@ fn run(
         require_block(turn)?;
     }
     departures::refuse_joins(turn, &route)?;
+    claims::refuse_cursor(turn, &route, verdict)?;
     search_path::know(turn, &route)?;
     multi_cell::expect_reads(turn, &route)?;
     if verdict.is_some() && needs_plan(turn, &route)? {

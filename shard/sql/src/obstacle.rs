@@ -86,7 +86,7 @@ impl Obstacle {
                 sharded table can use sharded rows."
                 .to_owned(),
             Obstacle::Copy(_) => {
-                "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
+                "Use a lone COPY FROM STDIN that has the shard key and no option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
             Obstacle::Upsert(_, key) => format!(

@@ -99,7 +99,7 @@ BEGIN
     ELSIF synapse.noted('claims', NULL) IS NULL THEN
         RAISE feature_not_supported USING
             MESSAGE = format('the unique key %I has to be checked in all cells, and this statement cannot', p_index),
-            HINT = 'Run it through an endpoint, and without synapse.cell.';
+            HINT = 'Run it through an endpoint, without synapse.cell, and not from a deferred trigger or a cascade.';
     ELSE
         RAISE insufficient_privilege USING
             MESSAGE = format('permission denied to check the unique key %I in all cells', p_index),
@@ -279,19 +279,33 @@ BEGIN
     END LOOP;
 END $$;
 
--- The error of PostgreSQL.
+-- The error of PostgreSQL. It shows the values only to a role that could read them.
 CREATE OR REPLACE FUNCTION synapse.refuse_duplicate(p_table oid, p_index name, p_values jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    t record;
+    v_role name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+    t      record;
 BEGIN
     SELECT relname, nspname,
+           (SELECT bool_or(has_table_privilege(v_role, r.oid, 'SELECT')
+                           OR (SELECT bool_and(coalesce(has_column_privilege(v_role, r.oid, attname, 'SELECT'), false))
+                                 FROM pg_index CROSS JOIN unnest(indkey[:indnkeyatts - 1]) AS it
+                                 LEFT JOIN pg_attribute ON (attrelid, attnum) = (indrelid, it)
+                                WHERE indexrelid = synapse.index_named(p_table, p_index)))
+                   AND bool_and(NOT r.relrowsecurity
+                                OR NOT r.relforcerowsecurity AND pg_has_role(v_role, r.relowner, 'USAGE')
+                                OR (SELECT rolsuper OR rolbypassrls FROM pg_roles WHERE rolname = v_role))
+              FROM pg_class r WHERE r.oid IN (p_table, pg_partition_root(p_table)::oid)) AS may_read,
            (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i)
               FROM pg_index, generate_series(1, indnkeyatts) AS i
              WHERE indexrelid = synapse.index_named(p_table, p_index)) AS columns,
            (SELECT string_agg(coalesce(it, 'null'), ', ') FROM jsonb_array_elements_text(p_values) AS it) AS "values"
       INTO t FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = p_table;
+    IF t.may_read IS NOT TRUE THEN
+        RAISE unique_violation USING MESSAGE = format('duplicate key value violates unique constraint "%s"', p_index),
+            SCHEMA = t.nspname, TABLE = t.relname, CONSTRAINT = p_index;
+    END IF;
     RAISE unique_violation USING MESSAGE = format('duplicate key value violates unique constraint "%s"', p_index),
         DETAIL = format('Key (%s)=(%s) already exists.', t.columns, t."values"),
         SCHEMA = t.nspname, TABLE = t.relname, CONSTRAINT = p_index;

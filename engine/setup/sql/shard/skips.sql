@@ -10,10 +10,20 @@ CREATE SEQUENCE IF NOT EXISTS synapse.last_skip;
 
 -- The columns of sharded tables whose sequence skips explicit ids. A column that is not unique by itself may get a
 -- number again, but the id of a partitioned table cannot have such an index. With `never_repeats` a generated id needs
--- no search: a cache could keep a number that the sequence has skipped, and a `setval` has to find the rows' ids.
+-- no search: a cache could keep a number that the sequence has skipped, a `setval` has to find the rows' ids, and a
+-- partition may have a default of its own.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.id_columns', $view$
     SELECT s.relation, attnum, attname, s.sequence,
-           indexed AND seqincrement > 0 AND seqcache = 1 AND NOT seqcycle AS never_repeats
+           indexed AND seqincrement > 0 AND seqcache = 1 AND NOT seqcycle
+           AND (relkind <> 'p' OR (
+               SELECT count(DISTINCT pg_catalog.regexp_replace(adbin::text, ':location -?[0-9]+', '', 'g'))
+                      + count(DISTINCT pg_catalog.pg_partition_root(a.attrelid)) FILTER (WHERE attidentity <> '') = 1
+                      AND NOT EXISTS (SELECT FROM synapse.numbered n
+                                       WHERE name = s.attname AND n.sequence <> s.sequence AND partition
+                                         AND pg_catalog.pg_partition_root(n.relation) = s.relation)
+                 FROM synapse.kinds k JOIN pg_catalog.pg_attribute a ON (attrelid, attname) = (k.relation, s.attname)
+                 LEFT JOIN pg_catalog.pg_attrdef ON (adrelid, adnum) = (a.attrelid, a.attnum)
+                WHERE pg_catalog.pg_partition_root(k.relation) = s.relation)) AS never_repeats
       FROM synapse.numbered_shards s JOIN pg_catalog.pg_sequence ON seqrelid = s.sequence
      WHERE is_plain AND NOT is_key
        AND (relkind = 'p' OR pg_catalog.pg_partition_root(relation) IS NOT NULL OR synapse.is_unique(relation, attname))
