@@ -1,7 +1,6 @@
 //! Asks the members of this node's cell. A request to this node itself is answered without a link.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -12,7 +11,7 @@ use synapse_shard_control::Appended;
 use tokio::time::timeout;
 
 use crate::host::{FailoverHost, failed};
-use crate::messages::{NodeStatus, PeerRequest, Response};
+use crate::messages::{NodeStatus, PeerRequest, Response, SentReservation};
 
 impl FailoverHost {
     /// Sends a request of the protocol.
@@ -27,7 +26,7 @@ impl FailoverHost {
                 until,
             },
             Request::Keep(txn) => PeerRequest::Keep(txn),
-            Request::Reserve(reservation) => PeerRequest::Reserve(Arc::unwrap_or_clone(reservation)),
+            Request::Reserve(reservation) => PeerRequest::Reserve(SentReservation::of(reservation)),
             Request::CatchUp(wanted) => PeerRequest::CatchUp(wanted),
         };
         let response = self.exchange(to, &question, limit).await?;
@@ -47,7 +46,7 @@ impl FailoverHost {
                 Reply::Sealed(Sealed {
                     seal,
                     own_term,
-                    reservation: Arc::new(reservation),
+                    reservation: SentReservation::received(reservation),
                 })
             }
             Request::Hold(_) => Reply::Held(read(to, &response)?.1),

@@ -12,7 +12,7 @@ use synapse_engine_membership::{Malformed, Respondent};
 use synapse_shard_control::Appended;
 
 use crate::host::{FailoverHost, failed};
-use crate::messages::{NodeStatus, PeerRequest, Response};
+use crate::messages::{NodeStatus, PeerRequest, Response, SentReservation};
 use crate::roles::alike;
 use crate::sequences::drawn;
 use crate::{health, migration, roles, term};
@@ -54,7 +54,7 @@ impl FailoverHost {
                     self.roles.take_passwords(self, from).await.ok();
                     Request::CatchUp(wanted)
                 }
-                PeerRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
+                PeerRequest::Reserve(reservation) => Request::Reserve(reservation.received()),
                 PeerRequest::Drawn(known) => return self.respond(drawn::own_unless(local, known).await),
                 PeerRequest::LeaveSequences => return self.respond(drawn::leave_to_writers(local).await),
                 PeerRequest::Job(after) => return self.respond(migration::job(self, &after).await),
@@ -83,7 +83,10 @@ impl FailoverHost {
                     seal,
                     own_term,
                     reservation,
-                }) => Response::of(&(epoch, (seal, Appended(own_term), Appended(&*reservation)))),
+                }) => Response::of(&(
+                    epoch,
+                    (seal, Appended(own_term), Appended(SentReservation::of(reservation))),
+                )),
                 Reply::Held(until) => Response::of(&(epoch, until)),
                 Reply::Done => Response::of(&(epoch, ())),
             })
