@@ -19,7 +19,7 @@ use crate::port::{Access, Cells, Freshness};
 
 /// This stays set: only `CONCURRENTLY` reads it, and no client of an endpoint sends that to one cell by mistake.
 const EACH_CELL: &str = "SET synapse.ddl_each_cell = on";
-const OTHER_CELLS: &str = "SELECT pg_catalog.array_to_string(synapse.other_cells(), ' ')";
+pub(crate) const OTHER_CELLS: &str = "SELECT pg_catalog.array_to_string(synapse.other_cells(), ' ')";
 const INVALID_INDEX: &str = "SELECT CAST(indexrelid AS pg_catalog.regclass) FROM pg_catalog.pg_index \
     JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) indexrelid \
     WHERE NOT indisvalid AND relkind OPERATOR(pg_catalog.=) 'i'";

@@ -13,9 +13,12 @@ use synapse_shard_relay::{InternalSql, Row};
 use crate::admission::admit;
 use crate::branches::ask::{Asker, Cancel, Failure, all_or_worst};
 use crate::branches::{Branches, note_begin};
+use crate::broadcast::follow::cells_in;
 use crate::claims::OnConflict;
 use crate::distributed::sync::{Begin, TRANSACTION};
+use crate::each_cell::OTHER_CELLS;
 use crate::multi_cell::snapshots::{believe_map, serving};
+use crate::others;
 use crate::port::{Cells, Connection, Host, Node};
 use crate::routing::shards_have_moved;
 
@@ -179,7 +182,14 @@ impl<C: Cells> SearchingIds for Search<'_, '_, C> {
         let is_asked = |cell: &CellName| Some(*cell) != done && cell.is_main() == (role == LoanRole::Lends);
         self.branches.cells.follow_map();
         let all = self.branches.state().map.iter().flat_map(|map| map.placements());
-        let cells = all.map(|placement| placement.cell).filter(is_asked).collect();
+        let mut cells = BTreeSet::from_iter(all.map(|placement| placement.cell).filter(is_asked));
+        let with_shards = BTreeSet::from_iter(serving(&believe_map(self.branches), ShardSet::ALL));
+        // A cell that has not been added, or was removed, borrows nothing. It may lack the table, or be gone.
+        if role == LoanRole::Borrows && !cells.is_subset(&with_shards) {
+            let rows = others::ask(self.branches, &[CellName::MAIN].into(), &others::kept(OTHER_CELLS, &[])).await?;
+            let added = rows.get(&CellName::MAIN).map(|row| cells_in(row.first()));
+            cells.retain(|cell| added.as_ref().is_none_or(|added| added.contains(cell)));
+        }
         self.ask(shards, cells).await
     }
 }
