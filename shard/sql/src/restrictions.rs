@@ -5,13 +5,14 @@
 
 mod conditions;
 mod items;
+mod semi_joins;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::ptr;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, WithClause};
+use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, SelectStmt, WithClause};
 
 use crate::inserted::{inserted_keys, key_position};
 use crate::keys::Values;
@@ -33,6 +34,8 @@ pub(crate) struct KeyRestrictions<'a> {
     values: &'a Values<'a>,
     depth: usize,
     steps: usize,
+    /// The subqueries of `IN` that have not been looked at yet.
+    semi_joins: HashMap<*const SelectStmt, [Side<'a>; 2]>,
     pub(crate) keys: Vec<Key>,
     pub(crate) key_restricted: HashSet<*const RangeVar>,
     /// The names that are `WITH` queries.
@@ -66,6 +69,7 @@ impl<'a> KeyRestrictions<'a> {
             values,
             depth: 0,
             steps: 0,
+            semi_joins: HashMap::new(),
             keys: Vec::new(),
             key_restricted: HashSet::new(),
             queries: HashSet::new(),
@@ -166,7 +170,14 @@ impl<'a> KeyRestrictions<'a> {
             };
         }
         let all = 0..level.items.len();
-        level.conditions.push(Condition::of(condition, all.clone(), all));
+        self.semi_joins.extend(semi_joins::of(condition));
+        let mut condition = Condition::of(condition, all.clone(), all);
+        if let Node::SelectStmt(select) = query {
+            condition
+                .equalities
+                .extend(self.semi_joins.remove(&ptr::from_ref(select)));
+        }
+        level.conditions.push(condition);
         level
     }
 

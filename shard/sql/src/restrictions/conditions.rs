@@ -28,6 +28,8 @@ pub(super) struct Condition<'a> {
 
 pub(super) enum Side<'a> {
     Column(Node<'a>),
+    /// A column that the enclosing query names.
+    Outer(Node<'a>),
     /// This column of whichever of these items has it.
     Using(Vec<usize>, &'a str),
 }
@@ -60,7 +62,7 @@ impl<'a> KeyRestrictions<'a> {
                     let Some(table) = item.table.filter(|_| !item.is_key_restricted.get()) else {
                         continue;
                     };
-                    let keys = match self.is_joined(item, condition, level, &scope) {
+                    let keys = match self.is_joined(item, condition, level, [&scope, outer]) {
                         true => Some(Vec::new()),
                         false => {
                             let key = (&*table.sharded.key, table.sharded.key_type);
@@ -163,10 +165,11 @@ impl<'a> KeyRestrictions<'a> {
         item: &Item<'a>,
         condition: &Condition<'a>,
         level: &Level<'a>,
-        scope: &Scope<'_, 'a>,
+        [scope, outer]: [&Scope<'_, 'a>; 2],
     ) -> bool {
         let is_column = |side: &Side<'a>, item: &Item<'a>, column: &str| match side {
             Side::Column(node) => item.is_meant(column, *node, scope),
+            Side::Outer(node) => item.is_meant(column, *node, outer),
             Side::Using(items, name) => *name == column && items.iter().any(|at| ptr::eq(&level.items[*at], item)),
         };
         let (tables, others) = (self.tables, scope.levels().flat_map(|level| level.relations));
