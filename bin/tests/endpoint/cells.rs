@@ -30,6 +30,7 @@ mod short;
 mod statements;
 mod tenants;
 mod transactions;
+mod triggers;
 mod vectors;
 
 use std::collections::BTreeSet;

@@ -17,7 +17,8 @@ const RELEASE: Release = Release::new("14336823", "0.2.0");
 const ORDER: [&str; 6] = ["b1", "n1", "n2", "b2", "b3", "n3"];
 const ARCHIVERS: [&str; 2] = ["n2", "b1"];
 const TABLES: &str = "CREATE TABLE kinds (kind text PRIMARY KEY);
-    CREATE TABLE orders (customer int, id bigserial, kind text REFERENCES kinds, PRIMARY KEY (customer, id))";
+    CREATE TABLE orders (customer int, id bigserial, kind text REFERENCES kinds, PRIMARY KEY (customer, id),
+                         request uuid UNIQUE)";
 const CUSTOMERS: i64 = 16;
 const ORDERS: &str = "SELECT concat_ws(' ', count(*), count(DISTINCT id)) FROM orders JOIN kinds USING (kind)";
 const IDS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders";
@@ -151,6 +152,10 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
             })
             .await;
         assert_eq!(cluster.value(node, IDS).await, stored, "{node}");
+        // No schema change has come since.
+        let of_key = "SELECT count(*) FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_key_')";
+        let is_checked = async || (cluster.number(node, of_key).await > 0).then_some(());
+        cluster.until("a unique key gets its triggers", is_checked).await;
         for through in [node, ORDER[(at + 1) % ORDER.len()]] {
             cluster.order(through, &mut orders).await;
         }

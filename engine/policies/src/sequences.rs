@@ -17,7 +17,9 @@ use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
-use synapse_engine_setup::{bring_back, guard_tables, install, shared_sequences, stray_sequences, stray_sequences_of};
+use synapse_engine_setup::{
+    bring_back, guard_tables, install, renew_guards, shared_sequences, stray_sequences, stray_sequences_of,
+};
 use synapse_wal_retry::Failures;
 use tokio_postgres::Client;
 
@@ -60,6 +62,8 @@ struct SequenceStatus {
     shared: Vec<String>,
     /// Tables that lack their triggers, because they were locked.
     unguarded: Vec<String>,
+    /// Sharded tables that still have the triggers of version 0.2.0.
+    outdated: Vec<String>,
     /// Why some sequences could not be checked or moved back.
     trouble: Option<String>,
 }
@@ -94,6 +98,13 @@ impl Sequences {
             return Some(format!(
                 "inserts into these tables may draw values of another node, until no transaction writes to them for a moment: {}",
                 status.unguarded.join(", ")
+            ));
+        }
+        if let Some(table) = status.outdated.iter().min() {
+            return Some(format!(
+                "the upgrade still has to add triggers to {} tables, such as {table}, whose unique keys hold only within each cell \
+                 until then; hint: end long transactions that write to them",
+                status.outdated.len()
             ));
         }
         let names = status.shared.join(", ");
@@ -155,6 +166,8 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<Infallible, Er
         if began >= guards_due {
             let unguarded = guard_tables(&client).await?;
             sequences.status.lock().expect(UNPOISONED).unguarded = unguarded;
+            let outdated = renew_guards(&client).await?;
+            sequences.status.lock().expect(UNPOISONED).outdated = outdated;
             guards_due = began + GUARDS_INTERVAL;
         }
         due = Instant::now() + rest;

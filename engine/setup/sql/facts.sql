@@ -171,7 +171,7 @@ of_objects (object, part, definition, scope) AS (
      WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (conrelid, conindid) = (indrelid, indexrelid) AND contype <> 'f')
     UNION ALL
     SELECT object, 'trigger ' || quote_ident(tgname),
-           pg_get_triggerdef(t.oid)
+           {trigger}
            || CASE tgenabled WHEN 'D' THEN ' DISABLED' WHEN 'A' THEN ' ALWAYS' WHEN 'R' THEN ' REPLICA' ELSE '' END,
            'all'
       FROM relations r JOIN pg_trigger t ON tgrelid = r.oid

@@ -31,6 +31,7 @@ mod origin;
 mod parts;
 mod pattern;
 mod renamed;
+mod renew;
 mod restored;
 mod role;
 mod sequences;
@@ -58,6 +59,7 @@ pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use parts::{make_way_for_script, parts_in_doubt, roll_back_parts};
 pub use pattern::{InvalidPattern, Pattern, excluded};
 pub use renamed::{FormerNames, former_names};
+pub use renew::renew_guards;
 pub use restored::{POINT, Promoted, Restored, RestoredCell, restore_cells, take_restored};
 pub use role::{backup_script, role_script};
 pub use sequences::{

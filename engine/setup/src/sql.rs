@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 31] = [
+const SHARDS: [&str; 34] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -79,6 +79,8 @@ const SHARDS: [&str; 31] = [
     include_str!("../sql/shard/queries.sql"),
     include_str!("../sql/shard/sizes.sql"),
     include_str!("../sql/shard/views.sql"),
+    include_str!("../sql/shard/forward.sql"),
+    include_str!("../sql/shard/fire.sql"),
     include_str!("../sql/shard/clock.sql"),
     include_str!("../sql/shard/claims.sql"),
     include_str!("../sql/shard/drawers.sql"),
@@ -88,6 +90,7 @@ const SHARDS: [&str; 31] = [
     include_str!("../sql/shard/children.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/departures.sql"),
+    include_str!("../sql/shard/renew.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
     include_str!("../sql/shard/order.sql"),
@@ -114,6 +117,10 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
+/// The definition of the trigger `t`, without what `synapse.extend_conditions` has added.
+const TRIGGER: &str = r"regexp_replace(regexp_replace(pg_get_triggerdef(t.oid),
+    ' WHEN [(]{3}strpos[^ ]+synapse[.]ddl_forwarded[^=]+= 0[)] AND COALESCE[(](.*)[)]{3} EXECUTE ', E' WHEN (\\1) EXECUTE '),
+    ' WHEN [(]{2}strpos[^ ]+synapse[.]ddl_forwarded[^=]+= 0[)]{2}', '')";
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
@@ -163,7 +170,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.end_recall, synapse.await_borrowers, synapse.loan_requests, synapse.take_loan, synapse.answer_borrowers, \
     synapse.end_blocks, synapse.hear_setval, synapse.wanted_spares, synapse.replace_spares, synapse.use_spare, \
     synapse.give_up_spares, synapse.holds_in_all_cells, synapse.is_per_cell, synapse.sweep_claims, \
-    synapse.spell_shard, synapse.followed_key, synapse.key_type_of, \
+    synapse.spell_shard, synapse.followed_key, synapse.key_type_of, synapse.renew_guards, synapse.is_shared_by_cells, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
 
@@ -211,7 +218,8 @@ pub(crate) fn objects() -> String {
         SHARD_GRANTS,
         DUMP,
     ]
-    .join("\n");
+    .join("\n")
+    .replace("{trigger}", TRIGGER);
     let behind_schema = all.split("synapse.").chain(PUBLICATION.split("synapse."));
     let names = behind_schema.filter_map(|rest| rest.split(|it: char| it != '_' && !it.is_ascii_alphanumeric()).next());
     let names = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
@@ -224,6 +232,7 @@ pub fn all_facts(with_kinds: bool) -> String {
     let facts = FACTS
         .replace("{kinds}", if with_kinds { KIND_FACTS } else { "" })
         .replace("{daemon}", "rolname = session_user")
+        .replace("{trigger}", TRIGGER)
         .replace("{wanted}", "true")
         .replace("{with roles}", "true");
     let [object, part, definition] =

@@ -1,5 +1,6 @@
 -- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
---   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate
+--   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate;
+--         using and with_check for a read and a store by a policy
 --   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
 --         setting; known for nothing
 -- `space` is the schema of what has the name.
@@ -16,8 +17,8 @@ expressions (how, relation, tree) AS (
     UNION ALL SELECT 'store', indrelid, indexprs FROM pg_index
     UNION ALL SELECT 'store', indrelid, indpred FROM pg_index
     UNION ALL SELECT 'store', partrelid, partexprs FROM pg_partitioned_table
-    UNION ALL SELECT 'store', polrelid, polwithcheck FROM pg_policy
-    UNION ALL SELECT 'read', polrelid, polqual FROM pg_policy),
+    UNION ALL SELECT 'with_check', polrelid, polwithcheck FROM pg_policy
+    UNION ALL SELECT 'using', polrelid, polqual FROM pg_policy),
 trees (how, name, space, tree, printed) AS (
     SELECT how, relname, relnamespace, tree::text,
            CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END

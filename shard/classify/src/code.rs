@@ -113,6 +113,26 @@ impl Code {
         self
     }
 
+    /// Takes back what only a word in a string has suggested, as in `action := 'create'`. Few sources have to be parsed for that.
+    #[must_use]
+    pub fn without_false_state(mut self, source: &str) -> Self {
+        let state = Leaves::SETS | Leaves::HOLDS | Leaves::UNREAD;
+        let is_cause = |(how, word): &(Use, String)| {
+            matches!(&**word, "set_config" | "pg_settings")
+                || *how == Use::Call && Leaves::of_built_in(word).is_stateful()
+        };
+        if self.own != self.own.without(state)
+            && !self.uses.iter().any(is_cause)
+            && !["pg_temp", "u&\""]
+                .iter()
+                .any(|sign| source.to_lowercase().contains(sign))
+            && Body::of(source).is_some()
+        {
+            self.own = self.own.without(state);
+        }
+        self
+    }
+
     /// Whether the code leaves state that the server cannot list.
     #[must_use]
     pub fn pins(&self) -> bool {

@@ -1,10 +1,15 @@
 //! In which cells the code behind each name can run.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
-use synapse_shard_sql::{Broadcast, Distribution, Events, Footprint, KeyType, Relation, Seed, Seeds, Shards, Tables};
+use synapse_shard_sql::{
+    Broadcast, Distribution, Events, Footprint, Forwarded, ForwardedTriggers, KeyType, Relation, Seed, Seeds, Shards,
+    Tables,
+};
 
 use crate::body::Body;
+use crate::forwarding::{Forwardable, Tie};
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
 
@@ -23,15 +28,20 @@ pub struct Sources {
     pub deferred: Vec<String>,
     /// The sharded tables that have a trigger with a transition table, each with that trigger's function.
     pub transitions: Vec<(String, String)>,
+    /// The triggers that could fire in `main` for a row of another cell.
+    pub forwardable: Vec<Forwardable>,
+    /// The custom settings that any code names.
+    pub settings: BTreeSet<String>,
 }
 
 /// A name, the way in which it is used, and for a write its events.
 type Usage<T> = (Use, T, Events);
 type Users<'a> = HashMap<(Use, String), Vec<(Events, Usage<&'a str>)>>;
+type Findings<'a> = HashMap<(Use, &'a str), [Found<'a>; Events::COUNT]>;
 
 /// What code needs, and the types of the shard keys that it is seen to use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Found {
+struct Found<'a> {
     footprint: Footprint,
     key_types: u8,
     /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
@@ -43,12 +53,18 @@ struct Found {
     seed: Seed,
     /// The place of the function among the causes by which it may use any shard.
     cause: Option<usize>,
+    /// A function by which it needs `main`.
+    cause_of_main: Option<&'a str>,
+    tie: Tie,
+    /// Whether it fires triggers that are forwarded. The footprint lacks these.
+    forwards: bool,
 }
 
-impl Found {
+impl Found<'_> {
     fn at(footprint: Footprint) -> Self {
         Found {
             footprint,
+            tie: if footprint.main { Tie::Rows } else { Tie::None },
             ..Found::default()
         }
     }
@@ -75,13 +91,38 @@ impl Found {
             opens_cursor: self.opens_cursor || other.opens_cursor,
             seed: self.seed.and(other.seed),
             cause: self.cause.or(other.cause),
+            cause_of_main: self.cause_of_main.or(other.cause_of_main),
+            tie: self.tie.max(other.tie),
+            forwards: self.forwards || other.forwards,
+        }
+    }
+
+    /// What is left in the row's cell of a trigger that is forwarded.
+    fn forwarded(self) -> Self {
+        Found {
+            seed: self.seed,
+            forwards: true,
+            ..Found::default()
+        }
+    }
+
+    fn can_forward(self) -> bool {
+        self.forwards && !self.footprint.main
+    }
+
+    /// For an endpoint that does not forward.
+    fn whole_footprint(self) -> Footprint {
+        Footprint {
+            main: self.footprint.main || self.forwards,
+            ..self.footprint
         }
     }
 
     /// Code that only uses the seed gets no footprint, which would say that it may read a table.
     fn note(mut self, how: Use, name: String, tables: &mut Tables) {
         let seed = std::mem::take(&mut self.seed);
-        (self.is_seen, self.opens_cursor) = (false, false);
+        (self.is_seen, self.opens_cursor, self.tie) = (false, false, Tie::None);
+        self.footprint = self.whole_footprint();
         let (footprints, seeds) = match how {
             Use::Call => (&mut tables.calls, &mut tables.seeds.calls),
             Use::Read => (&mut tables.reads, &mut tables.seeds.reads),
@@ -108,9 +149,43 @@ impl Sources {
 
     /// Notes the footprints of all names, by the relations that the tables have.
     pub fn note_footprints(&self, tables: &mut Tables) {
-        let (mut open, users) = (self.own_footprints(tables), self.users(tables));
-        let (unread, mut footprints) = (self.unread(), HashMap::<_, [Found; Events::COUNT]>::new());
         let causes = Vec::from_iter(BTreeMap::from_iter(tables.causes.clone()));
+        let is_reference = |relation: &Relation| relation.distribution == Distribution::Reference;
+        let references = (tables.relations.iter()).filter(|(_, relations)| relations.iter().any(is_reference));
+        let references = Vec::from_iter(references.map(|(name, _)| name.clone()));
+        let (own, users) = (self.own_footprints(tables, &references), self.users(tables));
+        let mut found = self.follow_calls(own.clone(), &users, &causes, &HashSet::new());
+        let forwarded = Vec::from_iter(self.forwardable.iter().filter(|trigger| {
+            let of_function = found.get(&(Use::Call, &trigger.function));
+            of_function.is_some_and(|[it, ..]| trigger.suits(it.footprint, it.tie))
+        }));
+        tables.forwarded = Forwarded::default();
+        // Their functions use no sharded table, so they fire none of each other.
+        if !forwarded.is_empty() {
+            let pairs = forwarded.iter().map(|it| [&*it.table, &*it.function]).collect();
+            found = self.follow_calls(own, &users, &causes, &pairs);
+            tables.forwarded.triggers = Some(Arc::new(ForwardedTriggers {
+                labels: forwarded.iter().map(|trigger| trigger.label.clone()).collect(),
+                settings: self.settings.clone(),
+            }));
+        }
+        conclude(&found, &causes, tables);
+        // Any dynamic SQL may fire such a trigger, which runs when nobody watches.
+        let uses_all = |name: &String| tables.calls.get(name).is_some_and(|it| it.shards == Shards::All);
+        if self.deferred.iter().any(uses_all) {
+            tables.unread.clear();
+        }
+    }
+
+    /// Adds to each name what the code needs that it runs. `forwarded` has tables, each with the function of a trigger.
+    fn follow_calls<'a>(
+        &self,
+        mut open: Vec<(Usage<&'a str>, Found<'a>)>,
+        users: &Users<'a>,
+        causes: &[(String, String)],
+        forwarded: &HashSet<[&str; 2]>,
+    ) -> Findings<'a> {
+        let (unread, mut footprints) = (self.unread(), Findings::new());
         while let Some(((how, name, events), mut more)) = open.pop() {
             let is_declared = how == Use::Call && self.declared.contains(name);
             if is_declared || how == Use::Call && self.proven.contains(name) {
@@ -121,6 +196,11 @@ impl Sources {
             more.cause =
                 (cause.filter(|_| how == Use::Call).or(more.cause)).filter(|_| more.footprint.shards == Shards::All);
             more.is_seen &= !(how == Use::Call && unread.contains(name));
+            if how == Use::Call {
+                // Nothing takes events to `main` after a commit has begun.
+                more.footprint.main |= more.forwards && self.deferred.iter().any(|function| function == name);
+                more.cause_of_main = more.footprint.main.then_some(name);
+            }
             let each = footprints.get(&(how, name)).copied().unwrap_or_default();
             let grown = Vec::from_iter(events.places().filter(|at| each[*at].and(more) != each[*at]));
             for &at in &grown {
@@ -128,20 +208,20 @@ impl Sources {
             }
             let users = users.get(&(how, key(name))).into_iter().flatten();
             let concerned = users.filter(|(used, _)| used.places().any(|at| grown.contains(&at)));
-            open.extend(concerned.map(|(_, user)| (*user, more)));
+            more.tie = more.tie.of_caller();
+            open.extend(concerned.map(|(_, user @ (_, table, events))| {
+                let is_trigger = how == Use::Call && [Events::INSERT, Events::UPDATE, Events::DELETE].contains(events);
+                match is_trigger && forwarded.contains(&[table, name]) {
+                    true => (*user, more.forwarded()),
+                    false => (*user, more),
+                }
+            }));
         }
-        let footprints =
-            HashMap::from_iter((footprints.into_iter()).map(|((how, name), each)| ((how, name.to_owned()), each)));
-        conclude(&footprints, &causes, tables);
-        // Any dynamic SQL may fire such a trigger, which runs when nobody watches.
-        let uses_all = |name: &String| tables.calls.get(name).is_some_and(|it| it.shards == Shards::All);
-        if self.deferred.iter().any(uses_all) {
-            tables.unread.clear();
-        }
+        footprints
     }
 
     /// What each name needs without the code that it runs.
-    fn own_footprints<'a>(&'a self, tables: &'a Tables) -> Vec<(Usage<&'a str>, Found)> {
+    fn own_footprints<'a>(&'a self, tables: &Tables, references: &'a [String]) -> Vec<(Usage<&'a str>, Found<'a>)> {
         let (of_rows, mut all) = (footprints_of_rows(tables), Vec::new());
         for (how, name, code) in &self.code {
             let mut own = match &code.body {
@@ -149,18 +229,20 @@ impl Sources {
                 None => own_footprint(code, &of_rows),
             };
             // Another cell would not keep it to the numbers that it has borrowed.
-            own.footprint.main |= tables.loans.is_some() && draws_by_itself(code);
+            if tables.loans.is_some() && draws_by_itself(code) {
+                own = own.and(Found::at(Footprint::MAIN));
+            }
+            own.tie = own.tie.max(Tie::of(code));
             all.push(((*how, name.as_str(), code.events), own));
         }
-        let is_reference = |relation: &Relation| relation.distribution == Distribution::Reference;
-        let references = (tables.relations.iter()).filter(|(_, relations)| relations.iter().any(is_reference));
         let undeclared = (self.transitions.iter()).filter(|(_, function)| !self.declared.contains(function));
         let whole = Footprint {
             has_transition_table: true,
             ..Footprint::default()
         };
         let of_tables = references
-            .map(|(name, _)| (name, Footprint::BROADCASTS))
+            .iter()
+            .map(|name| (name, Footprint::BROADCASTS))
             .chain(undeclared.map(|(table, _)| (table, whole)));
         all.extend(of_tables.map(|(name, footprint)| ((Use::Write, name.as_str(), Events::ALL), Found::at(footprint))));
         all
@@ -189,24 +271,35 @@ impl Sources {
     }
 }
 
-fn conclude(
-    by_event: &HashMap<(Use, String), [Found; Events::COUNT]>,
-    causes: &[(String, String)],
-    tables: &mut Tables,
-) {
+fn conclude(by_event: &Findings<'_>, causes: &[(String, String)], tables: &mut Tables) {
     let mut footprints = HashMap::new();
-    (tables.writes_by_event, tables.causes_by_event) = Default::default();
-    for ((how, name), each) in by_event {
-        footprints.insert(
-            (*how, name.as_str()),
-            each.iter().copied().fold(Found::default(), Found::and),
-        );
-        if *how == Use::Write && each.iter().any(|found| found.footprint.shards == Shards::All) {
-            let cause = |found: Found| found.cause.map(|at| causes[at].1.clone());
-            tables.causes_by_event.insert(name.clone(), each.map(cause));
+    (tables.writes_by_event, tables.causes_by_event, tables.causes_of_main) = Default::default();
+    tables.causes_of_reads.clear();
+    for (&(how, name), each) in by_event {
+        footprints.insert((how, name), each.iter().copied().fold(Found::default(), Found::and));
+        if how == Use::Write && each.iter().any(|found| found.footprint.shards == Shards::All) {
+            let cause = |found: Found<'_>| found.cause.map(|at| causes[at].1.clone());
+            tables.causes_by_event.insert(name.to_owned(), each.map(cause));
         }
-        if each.iter().any(|found| found.footprint != each[0].footprint) {
-            (tables.writes_by_event).insert(name.clone(), each.map(|found| found.footprint));
+        let (whole, can_forward) = (each.map(Found::whole_footprint), each.map(Found::can_forward));
+        if how == Use::Read
+            && let Some(at) = each[0].cause
+        {
+            tables.causes_of_reads.insert(name.to_owned(), causes[at].1.clone());
+        }
+        if whole.iter().any(|footprint| *footprint != whole[0]) {
+            tables.writes_by_event.insert(name.to_owned(), whole);
+        }
+        if how == Use::Write && can_forward.contains(&true) {
+            tables.forwarded.writes.insert(name.to_owned(), can_forward);
+        } else if how == Use::Call && can_forward[0] {
+            tables.forwarded.calls.insert(name.to_owned());
+        }
+        let is_sharded =
+            (tables.relations.get(name).into_iter().flatten()).any(|it| it.distribution.sharded().is_some());
+        if how == Use::Write && is_sharded && each.iter().any(|found| found.cause_of_main.is_some()) {
+            let functions = each.map(|found| found.cause_of_main.map(String::from));
+            tables.causes_of_main.insert(name.to_owned(), functions);
         }
     }
     // The text '5' has another shard than the number.
@@ -245,7 +338,7 @@ pub(crate) fn seed_of(code: &Code, seeds: &Seeds) -> Seed {
 }
 
 /// What a word of a source needs if it names a table.
-fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
+fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found<'static>> {
     let mut footprints = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Footprint::MAIN))));
     for (name, relations) in &tables.relations {
         let found = footprints.entry(key(name)).or_default();
@@ -256,7 +349,7 @@ fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
     footprints
 }
 
-fn of_relation(relation: &Relation) -> Found {
+fn of_relation(relation: &Relation) -> Found<'static> {
     match &relation.distribution {
         Distribution::View => Found::default(),
         Distribution::Reference => Found {
@@ -281,9 +374,11 @@ fn calls_of_body(code: &Code, body: &Body) -> Vec<String> {
 }
 
 /// What a body needs by itself.
-fn of_body(code: &Code, body: &Body, tables: &Tables) -> Found {
-    let mut own = Found::default();
-    own.footprint.main = body.needs_main;
+fn of_body(code: &Code, body: &Body, tables: &Tables) -> Found<'static> {
+    let mut own = Found::at(Footprint {
+        main: body.needs_main,
+        ..Footprint::default()
+    });
     own = (calls_of_body(code, body).iter()).fold(own, |own, name| own.and(of_built_in(name)));
     for named in &body.relations {
         let all = tables.relations.get(&named.name).into_iter().flatten();
@@ -309,10 +404,12 @@ fn uses_of_body(code: &Code, body: &Body, tables: &Tables) -> Vec<Usage<String>>
     calls.chain(types).chain(relations).collect()
 }
 
-fn of_built_in(name: &str) -> Found {
+fn of_built_in(name: &str) -> Found<'static> {
+    let found = Found::at(Footprint::of_built_in(name));
     Found {
         seed: Seed::of_built_in(name),
-        ..Found::at(Footprint::of_built_in(name))
+        tie: if name == "pg_notify" { Tie::None } else { found.tie },
+        ..found
     }
 }
 
@@ -326,7 +423,7 @@ fn changes_schema(code: &Code) -> bool {
     code.uses.iter().any(|(how, word)| *how != Use::Call && is_verb(word))
 }
 
-fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
+fn own_footprint(code: &Code, of_rows: &HashMap<String, Found<'static>>) -> Found<'static> {
     let own = Footprint {
         main: code.own.has(Leaves::HOLDS) && !code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES),
         shards: match code.own.has(Leaves::OPAQUE) {

@@ -57,9 +57,12 @@ impl Leaves {
     pub(crate) const READS_SESSION: Self = Leaves(1 << 6);
     /// The code is marked `IMMUTABLE`, so a plan may keep its result.
     pub const IMMUTABLE: Self = Leaves(1 << 7);
+    /// What only [`Leaves::OPAQUE`] has.
+    pub(crate) const UNREAD: Self = Leaves(1 << 8);
     /// No source shows what it does: dynamic SQL, or another language.
-    pub const OPAQUE: Self =
-        Leaves(1 << 8 | Self::USER_CODE.0 | Self::SETS.0 | Self::HOLDS.0 | Self::DRAWS.0 | Self::READS_SESSION.0);
+    pub const OPAQUE: Self = Leaves(
+        Self::UNREAD.0 | Self::USER_CODE.0 | Self::SETS.0 | Self::HOLDS.0 | Self::DRAWS.0 | Self::READS_SESSION.0,
+    );
     /// The statement is of a kind whose code is not looked up, as DDL is.
     pub(crate) const UNEXAMINED: Self = Leaves(1 << 9 | Self::USER_CODE.0);
     /// The code may be newer than the catalogue.

@@ -1,12 +1,12 @@
-//! Which functions keep to the shard keys of their arguments, or of their trigger's row. Each statement of a body is routed as a
-//! client's would be, with these in the place of parameters.
+//! Which functions keep to the shard keys of their arguments, or of the row of their trigger or policy. Each statement of a body is
+//! routed as a client's would be, with these in the place of parameters.
 //!
 //! A function can reach itself through a trigger. So all that look right are believed at first, and those that then have an obstacle
 //! are dropped until none has.
 
 use std::collections::{BTreeSet, HashMap};
 
-use synapse_shard_sql::{Argument, By, Claims, Key, KeyType, Origin, Route, Shards, Tables, Value};
+use synapse_shard_sql::{Argument, By, Claims, Key, KeyType, Origin, POLICY, Route, Shards, Tables, Value};
 
 use crate::Sources;
 use crate::body::Body;
@@ -27,6 +27,8 @@ pub struct Routine {
     pub inputs: Vec<Input>,
     /// The schemas and names of the tables whose triggers call it.
     pub tables: Vec<(String, String)>,
+    /// If it stands for the policies of its one table: the shard key, which its statements compare with `$1`.
+    pub key_of_policy: Option<String>,
 }
 
 /// An argument of a [`Routine`].
@@ -159,10 +161,11 @@ impl Sources {
         else {
             return finding.inputs.is_subset(&believed);
         };
-        let cause = format!(
-            "function {name} has {}",
-            &sql[..sql.floor_char_boundary(SHOWN_BYTES_MAX)]
-        );
+        let (code, sql) = match (&candidate.routine.key_of_policy, sql.split_once("= $1 AND ")) {
+            (Some(_), Some((_, condition))) => (format!("{POLICY} {}", candidate.routine.tables[0].1), condition),
+            _ => (format!("function {name}"), sql),
+        };
+        let cause = format!("{code} has {}", &sql[..sql.floor_char_boundary(SHOWN_BYTES_MAX)]);
         (tables.causes).extend((!self.declared.contains(name)).then(|| (name.clone(), cause)));
         false
     }
@@ -170,7 +173,8 @@ impl Sources {
 
 impl Candidate<'_> {
     fn find(&self, tables: &Tables) -> Finding<'_> {
-        let (fields, mut finding) = (Vec::from_iter(&self.body.fields), Finding::default());
+        let fields = Vec::from_iter(self.routine.key_of_policy.iter().chain(&self.body.fields));
+        let mut finding = Finding::default();
         for sql in &self.body.statements {
             let route = pg_raw_parse::parse(sql)
                 .ok()
@@ -224,6 +228,9 @@ impl Candidate<'_> {
             hidden,
         ) = (self.routine, &self.body.hidden);
         match names {
+            _ if let Some(key) = &self.routine.key_of_policy => {
+                (names == [key] || names == [&tables[0].1, key]).then_some(0)
+            }
             [row @ ("new" | "old"), field] if !tables.is_empty() => {
                 let is_hidden = hidden.contains(*row) || hidden.contains(&format!("{row}.{}", field.to_lowercase()));
                 fields.iter().position(|known| known == field).filter(|_| !is_hidden)

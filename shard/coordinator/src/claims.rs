@@ -3,6 +3,7 @@
 
 mod search;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use synapse_engine_identity::CellName;
@@ -21,7 +22,7 @@ use crate::distributed::Distributed;
 use crate::others::{Stop, kept};
 use crate::port::{Cells, Connection, Node, YIELDED};
 use crate::split::parents;
-use crate::{admission, broadcast, departures};
+use crate::{admission, broadcast, departures, forwarding};
 
 const TAKE: &str = "SELECT * FROM synapse.take_claims($1)";
 const LET_DEPART: &str = "SELECT pg_catalog.set_config('synapse.ddl_claims', 'all', true), \
@@ -86,15 +87,16 @@ impl Claiming {
 }
 
 /// The statement by which a server notes the claims of the next one.
-fn wanted(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
+fn wanted(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdict) -> Option<&'static str> {
     let route = verdict.route.as_ref()?;
     let may_depart = turn.distributed().departures.forecast != Forecast::No && verdict.effect == Effect::Write;
-    match route.claims {
-        Claims::None if !may_depart => None,
+    let forwards = forwarding::triggers_in(cell, route).is_some();
+    let is_known = route.claims == Claims::IfKeysAreNew && turn.distributed().broadcasting.schema() == Schema::Known;
+    match if is_known { Claims::None } else { route.claims } {
+        Claims::None if !may_depart && !forwards => None,
         _ if !matches!(verdict.effect, Effect::Write | Effect::Utility) || route.each_cell => None,
         _ if turn.has_failed() || turn.binding.backend.is_reader() => None,
         _ if may_depart => Some(LET_DEPART),
-        Claims::IfKeysAreNew if turn.distributed().broadcasting.schema() == Schema::Known => None,
         Claims::None | Claims::Given => Some("SET LOCAL synapse.ddl_claims = 'given'"),
         Claims::IfKeysAreNew | Claims::All => Some("SET LOCAL synapse.ddl_claims = 'all'"),
     }
@@ -113,17 +115,23 @@ pub(crate) fn refuse_cursor(turn: &mut Turn<'_>, route: &Route, verdict: Option<
 }
 
 pub(crate) fn lacks_setting(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdict) -> bool {
-    wanted(turn, verdict).is_some() && !turn.distributed().claiming.due.contains(&cell)
+    wanted(turn, cell, verdict).is_some() && !turn.distributed().claiming.due.contains(&cell)
 }
 
 /// What the server of this cell has to run before a statement, unless it has. [`check`] has to follow that statement.
-pub(crate) fn setting(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static str> {
-    let (sql, route) = wanted(turn, verdict).zip(verdict.route.as_ref())?;
+pub(crate) fn settings(turn: &mut Turn<'_>, verdict: &Verdict) -> Vec<Cow<'static, str>> {
+    let Some((sql, route)) = wanted(turn, turn.cell(), verdict).zip(verdict.route.as_ref()) else {
+        return Vec::new();
+    };
     let is_upsert = route.upsert.is_some() || route.by_name.executes && turn.state.has_prepared_upsert;
     let (
         cell,
         Distributed {
-            claiming, departures, ..
+            claiming,
+            departures,
+            forwarding,
+            has_locked,
+            ..
         },
     ) = (turn.cell(), turn.distributed());
     let lets_depart = sql == LET_DEPART && departures.expect_in(cell);
@@ -134,14 +142,19 @@ pub(crate) fn setting(turn: &mut Turn<'_>, verdict: &Verdict) -> Option<&'static
     } else {
         OnConflict::Fails
     };
-    (claiming.due.insert(cell) || lets_depart).then_some(sql)
+    let own = (claiming.due.insert(cell) || lets_depart).then_some(Cow::from(sql));
+    Vec::from_iter(
+        own.into_iter()
+            .chain(forwarding.begin(cell, verdict, *has_locked).map(Cow::from)),
+    )
 }
 
 /// A statement is about to be sent to the branch in use. Returns whether its command tag has to wait for [`check`].
 pub(crate) fn begin(turn: &mut Turn<'_>, verdict: &Verdict, on_conflict: Option<OnConflict>) -> bool {
-    let Some(sql) = setting(turn, verdict) else {
+    let statements = settings(turn, verdict);
+    if statements.is_empty() {
         return false;
-    };
+    }
     // Only the coordinator may commit it.
     if turn.exchange().block == Status::Idle {
         broadcast::open_block(turn);
@@ -152,7 +165,9 @@ pub(crate) fn begin(turn: &mut Turn<'_>, verdict: &Verdict, on_conflict: Option<
     if on_conflict == Some(OnConflict::IsUndone) {
         turn.binding.run(SAVE);
     }
-    turn.binding.run(sql);
+    for sql in statements {
+        turn.binding.run(&sql);
+    }
     true
 }
 
@@ -168,8 +183,8 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     Ok(())
 }
 
-/// Ends the last statement in the other cells: they search for its claims, and get the rows that it has sent off. The transaction is
-/// parked.
+/// Ends the last statement in the other cells: they search for its claims, get the rows that it has sent off, and fire its
+/// triggers. The transaction is parked.
 pub(crate) async fn check(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
     if std::mem::take(&mut branches.distributed().claiming.offers_rows) {
         let cells = branches.distributed().claiming.due.clone();
@@ -179,7 +194,8 @@ pub(crate) async fn check(branches: &mut Branches<'_, impl Cells>) -> Result<(),
     let targets = Box::pin(departures::deliver(branches)).await?;
     let claiming = &mut branches.distributed().claiming;
     (claiming.due, claiming.on_conflict) = (targets, OnConflict::Fails);
-    search_for_all(branches).await
+    search_for_all(branches).await?;
+    Box::pin(forwarding::fire(branches)).await
 }
 
 async fn search_for_all(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {

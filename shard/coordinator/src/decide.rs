@@ -15,7 +15,7 @@ use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
-use crate::{broadcast, claims, departures, each_cell, locate, multi_cell, one_cell, search_path, seed};
+use crate::{broadcast, claims, departures, each_cell, forwarding, locate, multi_cell, one_cell, search_path, seed};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -73,11 +73,8 @@ fn run(
         turn.distributed().departures.forecast = departures::Forecast::No;
         return Ok(Routed::MultiCellQuery);
     }
-    let (values, mut by_names, mut rows) = (
-        values_of(turn.binding.relay, arguments),
-        turn.state.path.needs(&route),
-        None,
-    );
+    let values = values_of(turn.binding.relay, arguments);
+    let (mut by_names, mut rows) = (turn.state.path.needs(&route), None);
     if let Some(statement @ (located, _)) = route.located.clone().as_deref().zip(verdict)
         && matches!(
             turn.state.find(Demand::of(&route, &values, by_names).needs),
@@ -87,6 +84,7 @@ fn run(
     {
         (route, by_names, rows) = (Arc::clone(&located.route), needs, check.map(Box::new));
     }
+    by_names.main |= verdict.is_some_and(|verdict| forwarding::is_impossible(&route, verdict));
     let demand = Demand::of(&route, &values, by_names);
     let (needs, schema) = (demand.needs, turn.distributed().broadcasting.schema());
     broadcast::await_followers(turn, needs)?;

@@ -21,6 +21,7 @@ use crate::claims::Claiming;
 use crate::constraints;
 use crate::departures::Departures;
 use crate::dispatcher::Turn;
+use crate::forwarding::Forwarding;
 use crate::multi_cell::Reads;
 use crate::routing::Isolation;
 use crate::savepoints::{Follower, Savepoints};
@@ -86,6 +87,7 @@ pub(crate) struct Distributed {
     pub(crate) broadcasting: Broadcasting,
     pub(crate) claiming: Claiming,
     pub(crate) departures: Departures,
+    pub(crate) forwarding: Forwarding,
     /// The portals of split `INSERT`s. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
     /// The portals in whose place a script runs.
@@ -154,6 +156,7 @@ impl Distributed {
         self.broadcasting.undone();
         self.claiming.undone();
         self.departures.undone();
+        self.forwarding.undone();
         self.cursors.clear();
         self.forget_checks();
         self.forget_reference_locks();

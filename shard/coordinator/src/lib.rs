@@ -44,6 +44,7 @@ mod dispatcher;
 mod distributed;
 mod each_cell;
 mod first_cell;
+mod forwarding;
 mod locate;
 mod multi_cell;
 mod one_cell;

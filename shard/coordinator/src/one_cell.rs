@@ -29,11 +29,13 @@ pub(crate) fn place(turn: &mut Turn<'_>, target: Target, needs: Needs, verdict: 
     }
 }
 
-/// A statement that names no table follows its cursor, its session, its seed or its sequence.
+/// A statement that names no table follows its cursor, its session, its seed, its transaction id or its sequence.
 fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
+    let asks_id = verdict.route.as_ref().is_some_and(|route| route.asks_transaction_id);
     let Some(first) = turn.state.first_branch() else {
         let routing = turn.routing();
-        if routing.stage == Stage::Open && matches!(verdict.effect, Effect::Read | Effect::Write | Effect::Utility) {
+        let answers = asks_id || matches!(verdict.effect, Effect::Read | Effect::Write | Effect::Utility);
+        if routing.stage == Stage::Open && answers {
             routing.stage = Stage::Answered;
         }
         return Ok(());
@@ -51,7 +53,7 @@ fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
         _ => None,
     });
     let needs_seed = turn.state.is_seeded && verdict.route.as_ref().is_some_and(|route| route.seed.draws);
-    let cell = of_cursor.unwrap_or_else(|| (changes_session(verdict) || needs_seed).then_some(first));
+    let cell = of_cursor.unwrap_or_else(|| (changes_session(verdict) || needs_seed || asks_id).then_some(first));
     join(turn, cell.unwrap_or(turn.cell()), Some(verdict))
 }
 

@@ -137,6 +137,7 @@ impl<'a> Router<'a> {
                     matches!(target.val(), Node::ColumnRef(it) if it.fields().iter().map(Node::as_str).eq(proposed));
                 !keeps && columns.iter().any(|column| target.name() == Some(column))
             };
+            self.route.has_early_code |= self.tables.early_code.contains(name);
             self.route.upsert = Some(match conflict.action {
                 OnConflictAction::ONCONFLICT_UPDATE if conflict.target_list().iter().any(changes) => Upsert::ChangesKey,
                 OnConflictAction::ONCONFLICT_UPDATE => Upsert::Updates,

@@ -56,18 +56,26 @@ impl Default for Events {
 }
 
 impl Tables {
-    /// The footprint of the code that such a write of a relation runs.
+    /// The footprint of the code that such a write of a relation runs in its cell.
     #[must_use]
     pub fn of_write(&self, name: &str, events: Events) -> Footprint {
-        match self.writes_by_event.get(name) {
-            Some(each) => (events.places()).fold(Footprint::default(), |all, at| all.and(each[at])),
-            None => self.writes.get(name).copied().unwrap_or_default(),
-        }
+        let (each, of_all) = (self.writes_by_event.get(name), self.writes.get(name).copied());
+        events.places().fold(Footprint::default(), |all, at| {
+            let mut footprint = each.map(|each| each[at]).or(of_all).unwrap_or_default();
+            footprint.main &= !self.forwarded.has_event(name, at);
+            all.and(footprint)
+        })
     }
 
     /// [`Tables::obstacle_of`] for such a write.
     #[must_use]
     pub fn obstacle_of_write(&self, name: &str, events: Events) -> Obstacle {
+        if self.of_write(name, events).shards != Shards::All
+            && let Some(each) = self.causes_of_main.get(name)
+            && let Some(function) = events.places().find_map(|at| each[at].clone())
+        {
+            return Obstacle::Main(name.to_owned(), function);
+        }
         let Some(each) = self.causes_by_event.get(name) else {
             return self.obstacle_of(name);
         };
@@ -98,7 +106,8 @@ impl Tables {
                     ));
                 } else if is_sharded && footprint.main {
                     all.push(format!(
-                        "{verb} on {name} outside of main: its code notifies, or uses an unsharded table or a sequence"
+                        "{verb} on {name} outside of main: {}",
+                        self.obstacle_of_write(name, events).what()
                     ));
                 }
             }

@@ -181,7 +181,14 @@ impl Router<'_> {
             let is_refused = footprint.shards == Shards::All && !self.tables.unread.contains(name);
             self.needs_all(is_refused.then(|| self.tables.obstacle_of_write(name, events)));
             self.runs(name, footprint);
+            if self.tables.forwarded.has_write(name, events) {
+                self.forwards_triggers();
+            }
         }
+    }
+
+    pub(crate) fn forwards_triggers(&mut self) {
+        self.route.forwarded.clone_from(&self.tables.forwarded.triggers);
     }
 
     /// The grammar has key words that are names of functions for an older server. No plan would see these calls.
@@ -206,8 +213,13 @@ impl Router<'_> {
     fn call(&mut self, call: &FuncCall) {
         let (name, tables) = (function_name(call), self.tables);
         let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
+        if tables.forwarded.calls.contains(name) {
+            footprint.main = false;
+            self.forwards_triggers();
+        }
         self.has_names = true;
         self.route.asks_size |= SIZE_FUNCTIONS.contains(&name);
+        self.route.asks_transaction_id |= matches!(name, "txid_current" | "pg_current_xact_id");
         self.uses_seed(tables.seeds.of_call(name));
         let arguments = tables.key_arguments(name);
         self.route.tenants.has_others |= !arguments.is_empty();

@@ -2,6 +2,8 @@
 
 /// The name of code that a statement runs without naming it.
 pub const IMPLICIT: &str = "an operator or a cast";
+/// How the cause of an [`Obstacle::Body`] begins that is no function.
+pub const POLICY: &str = "a policy of";
 
 /// Why a text needs all shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub enum Obstacle {
     Code(String),
     /// The same, because of this function and statement.
     Body(String, String),
+    /// A write of this table runs this function, which needs `main` and cannot be forwarded.
+    Main(String, String),
     /// The text copies this table.
     Copy(String),
     /// An `ON CONFLICT` is about this unique key, which lacks this shard key.
@@ -46,6 +50,9 @@ impl Obstacle {
             Obstacle::Ambiguous(name) => format!("{name} is the name of a sharded table, and of another relation"),
             Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
             Obstacle::Body(name, cause) => format!("the code behind {name} may use any shard: {cause}"),
+            Obstacle::Main(table, function) => format!(
+                "a write of {table} runs function {function}, which notifies, or uses an unsharded table or a sequence"
+            ),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
             Obstacle::Upsert(index, key) => {
                 format!("ON CONFLICT would miss a row of {index} that has another {key}, and lies in another cell")
@@ -81,9 +88,15 @@ impl Obstacle {
                 say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]. Only a trigger of a sharded \
                 table can use sharded rows."
                 .to_owned(),
+            Obstacle::Body(_, cause) if cause.starts_with(POLICY) => "Join each of its sharded tables with the row, as in USING \
+                (org IN (SELECT org FROM member WHERE ...)), also in their own policies. Or make them reference tables."
+                .to_owned(),
             Obstacle::Body(..) => "Compare the shard key there with an argument, or with that of NEW. If the function keeps to one \
                 key in another way, say so in its source: -- synapse: one shard [by ARGUMENT]. Only a trigger of a \
                 sharded table can use sharded rows."
+                .to_owned(),
+            Obstacle::Main(..) => "Only cell main can do that. A trigger fires there if it is AFTER ... FOR EACH ROW, in PL/pgSQL \
+                and not deferrable, and has no sharded table, dynamic SQL or SET. Give that work such a trigger."
                 .to_owned(),
             Obstacle::Copy(_) => {
                 "Use a lone COPY FROM STDIN that has the shard key and no option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."

@@ -15,8 +15,8 @@ use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
 use crate::{
-    Broadcast, ByName, Claims, Key, Located, NewKeys, Obstacle, Redirects, Script, Seed, Tables, Text, TimedTables,
-    Upsert, Value, Variables,
+    Broadcast, ByName, Claims, ForwardedTriggers, Key, Located, NewKeys, Obstacle, Redirects, Script, Seed, Tables,
+    Text, TimedTables, Upsert, Value, Variables,
 };
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -49,6 +49,8 @@ pub struct Route {
     pub uses_changed_schema: bool,
     /// Whether it is a lone query that may ask for the size of a table.
     pub asks_size: bool,
+    /// Whether it asks for the id of its transaction, which each cell gives by itself.
+    pub asks_transaction_id: bool,
     /// Whether a `WITH` query writes.
     pub writes_in_with: bool,
     /// What the text may change in all cells.
@@ -83,6 +85,8 @@ pub struct Route {
     pub upsert: Option<Upsert>,
     /// Whether an `EXECUTE` may have one.
     pub by_name: ByName,
+    /// Whether the table of that `ON CONFLICT` has [`Tables::early_code`], which would find no rows in the other cell.
+    pub has_early_code: bool,
     /// Whether it loads a child, so that each cell may have to pick its rows by their parents.
     pub offers_rows: bool,
     /// The shard keys that it changes.
@@ -91,6 +95,8 @@ pub struct Route {
     pub sharded_names: usize,
     /// Whether it runs code that uses one.
     pub has_sharded_code: bool,
+    /// The triggers that its cell has to forward to `main`, if it may fire one.
+    pub forwarded: Option<Arc<ForwardedTriggers>>,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -250,6 +256,10 @@ impl Route {
         }
         router.watch(tree.stmts().next().filter(|_| tree.len() == 1));
         router.place_broadcast();
+        // The next statement would come before them. So outside of `main` such a text runs as its script.
+        if router.route.forwarded.is_some() && tree.len() > 1 {
+            router.needs_main("the triggers of this text");
+        }
         // A block may write anything, and a schema change may make a key for the rows that are there.
         if router.route.broadcast >= Broadcast::Block && router.tables.checked_keys.is_some() {
             router.route.claims = Claims::All;

@@ -138,6 +138,7 @@ impl<'a> Router<'a> {
                 (self.has_names, self.route.seed.draws) = (true, true);
                 self.route.claims = self.tables.checked_keys.as_ref().map_or(Claims::None, |_| Claims::All);
                 self.route.by_name.executes = true;
+                self.forwards_triggers();
                 self.utility();
             }
             Node::TransactionStmt(transaction) => return self.transaction(transaction.kind),

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Broadcast, CheckedKeys, Events, Locators, Obstacle, Seeds, Timed, TimedColumns};
+use crate::{Broadcast, CheckedKeys, Events, Forwarded, Locators, Obstacle, Seeds, Timed, TimedColumns};
 
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
 const OF_ALL_CELLS: [&str; 8] = [
@@ -96,6 +96,18 @@ pub struct Tables {
     /// [`Tables::causes`] in the same way, for all names of which some write may use any shard.
     #[serde(deserialize_with = "if_sent")]
     pub causes_by_event: HashMap<String, [Option<String>; Events::COUNT]>,
+    /// The triggers that fire in `main` for the rows of other cells.
+    #[serde(deserialize_with = "if_sent")]
+    pub forwarded: Forwarded,
+    /// For some names whose writes need `main` all the same: the function that does, at each of [`Events::places`].
+    #[serde(deserialize_with = "if_sent")]
+    pub causes_of_main: HashMap<String, [Option<String>; Events::COUNT]>,
+    /// [`Tables::causes`] for the names of relations that are read.
+    #[serde(deserialize_with = "if_sent")]
+    pub causes_of_reads: HashMap<String, String>,
+    /// The sharded tables with code that uses the shard of a new row before an `ON CONFLICT` finds its conflict.
+    #[serde(deserialize_with = "if_sent")]
+    pub early_code: HashSet<String>,
 }
 
 /// The column that decides the shard of a row, if that is no plain shard key.
@@ -338,7 +350,7 @@ impl Tables {
     /// Why a statement needs all shards that runs the code behind this name.
     #[must_use]
     pub fn obstacle_of(&self, name: &str) -> Obstacle {
-        match self.causes.get(name) {
+        match self.causes.get(name).or(self.causes_of_reads.get(name)) {
             Some(cause) => Obstacle::Body(name.to_owned(), cause.clone()),
             None => Obstacle::Code(name.to_owned()),
         }

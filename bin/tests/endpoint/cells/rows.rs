@@ -42,6 +42,14 @@ async fn code_runs_where_the_statements_of_its_body_would() {
     );
 }
 
+#[tokio::test]
+async fn a_policy_reads_the_rows_of_its_own_shard() {
+    let shard = SHARD.replace("late, remark, secret", "member, note, wide");
+    let cluster = three_cells(include_str!("policies.sql"), &shard).await;
+    let wrong = transcript(&cluster, include_str!("policies.txt")).await;
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
 async fn a_row_that_changes_its_cell_in_one_transaction_is_never_missed(cluster: &Cluster) {
     let mut writer = cluster.client("n1").await;
     writer.value("INSERT INTO project VALUES (60, 1)").await;

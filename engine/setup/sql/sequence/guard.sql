@@ -52,6 +52,27 @@ BEGIN
     END IF;
 END $$;
 
+-- A place beyond max-nodes has no windows of its own. Its sequences stand in those of another, and must not be drawn.
+CREATE OR REPLACE FUNCTION synapse.require_range(p_sequence oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_writes boolean;
+BEGIN
+    SELECT counts = 'cluster' AND synapse.is_writer() INTO v_writes FROM synapse.reserved, synapse.node n
+     WHERE sequence = p_sequence AND greatest(n.ordinal, writer_place) >= max_nodes
+       AND CASE WHEN counts = 'cluster' AND synapse.is_writer() THEN writer_place >= max_nodes AND state <> 'borrowed'
+                ELSE n.ordinal >= max_nodes END;
+    IF FOUND AND synapse.is_node() THEN
+        PERFORM synapse.refuse_own_window(p_sequence);
+        RAISE feature_not_supported USING
+            MESSAGE = format('this %s has no range of sequence %s, because it has joined beyond max-nodes',
+                             CASE WHEN v_writes THEN 'cell' ELSE 'node' END, p_sequence::regclass),
+            HINT = CASE WHEN v_writes THEN 'Give the sequence CACHE 1, NO CYCLE and a positive INCREMENT.'
+                        ELSE 'Write through an endpoint.' END;
+    END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.before_insert() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -61,6 +82,7 @@ DECLARE
     v_at       bigint;
 BEGIN
     SELECT counts, bounds, state, upto AS lent,
+           (SELECT greatest(ordinal, writer_place) >= max_nodes FROM synapse.node) AS may_lack_range,
            synapse.noted('claims', '') <> 'all'
            AND EXISTS (SELECT FROM synapse.kinds WHERE relation = tg_relid::regclass AND key IS NOT NULL)
                AS is_unclaimed
@@ -69,7 +91,10 @@ BEGIN
     -- The first test finds a sequence that was dropped.
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
         RETURN NULL;
-    ELSIF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
+    ELSIF v_noted.may_lack_range THEN
+        PERFORM synapse.require_range(v_sequence);
+    END IF;
+    IF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
         PERFORM synapse.refuse_own_window(v_sequence),
                 synapse.await_reserved(v_sequence, synapse.drawn_by_session(v_sequence)), synapse.bring_back(v_sequence)
           WHERE synapse.is_node();
@@ -181,7 +206,7 @@ DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
                             synapse.refuse_unseen, synapse.number_again, synapse.check_set_ids,
-                            synapse.put_times, synapse.change_key}';
+                            synapse.put_times, synapse.change_key, synapse.note_writer, synapse.queue_event}';
     -- Each of these has a function of its own.
     v_written text := '^!?synapse_shard_(key|child)_';
     v_text   text;

@@ -175,8 +175,8 @@ BEGIN
         RAISE feature_not_supported USING
             MESSAGE = format('a row would leave its cell, because %s.%I has changed', tg_relid::regclass,
                              (SELECT shard_key FROM synapse.all_kinds WHERE relation = tg_relid)),
-            HINT = 'Change it through an endpoint, by an UPDATE of its own whose triggers use no sharded table. '
-                   'Or delete the row, and insert it again.';
+            HINT = 'Change it through an endpoint, by an UPDATE of its own whose triggers and policies use no sharded '
+                   'table. Or delete the row, and insert it again.';
     ELSIF NOT starts_with(current_setting('transaction_isolation'), 'read ') THEN
         RAISE feature_not_supported USING
             MESSAGE = format('a row of %s can go to another cell only under READ COMMITTED', tg_relid::regclass),

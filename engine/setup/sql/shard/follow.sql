@@ -252,6 +252,37 @@ BEGIN
     END CASE;
 END $$;
 
+-- The transaction's locks on unsharded tables, but for those that a foreign key to p_table takes.
+CREATE OR REPLACE FUNCTION synapse.locks_on_unsharded(p_table regclass) RETURNS TABLE (locked regclass, lock text)
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT u.relation, concat(l.relation, mode) FROM pg_locks l JOIN synapse.unsharded u ON u.relation = l.relation
+     WHERE pid = pg_backend_pid()
+       AND NOT EXISTS (SELECT FROM pg_constraint
+                        WHERE conrelid = l.relation AND confrelid IN (p_table, pg_partition_root(p_table))
+                          AND (mode = 'RowShareLock'
+                               OR mode = 'RowExclusiveLock' AND concat(confdeltype, confupdtype) ~ '[cnd]'))
+$$;
+
+-- A cascade fires the triggers of sharded rows, and nobody forwards these. They would find unsharded tables empty.
+CREATE OR REPLACE FUNCTION synapse.follow_cascade(p_kind text, p_table regclass, p_old text[], p_new text[])
+RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_before text[] := ARRAY(SELECT lock FROM synapse.locks_on_unsharded(p_table));
+    v_used   regclass;
+BEGIN
+    PERFORM synapse.follow_rows(p_kind, p_table, p_old, p_new);
+    SELECT locked INTO v_used FROM synapse.locks_on_unsharded(p_table) WHERE lock <> ALL (v_before);
+    IF FOUND THEN
+        RAISE feature_not_supported USING
+            MESSAGE = format('a cascade from the reference table %s fires a trigger that uses the unsharded table %s',
+                             p_table, v_used),
+            HINT = 'First delete or update the sharded rows that refer to it. That can be in the same transaction.';
+    END IF;
+END $$;
+
 -- p_batch is what take_broadcast has returned. No trigger of the application fires: what those of main have done is
 -- among the items. The two messages tell the writer which changes of a prepared branch come from this batch.
 CREATE OR REPLACE FUNCTION synapse.follow(p_batch text, p_key bytea DEFAULT NULL) RETURNS void
@@ -280,6 +311,10 @@ BEGIN
     LOOP
         IF r.rows_of IS NULL THEN
             PERFORM synapse.follow_item(r.kind, r.body);
+        ELSIF p_key IS NULL AND r.kind IN ('update', 'delete')
+              AND EXISTS (SELECT FROM pg_trigger JOIN synapse.kinds ON (relation, kind) = (tgrelid, 'sharded')
+                           WHERE NOT tgisinternal) THEN
+            PERFORM synapse.follow_cascade(r.kind, r.rows_of::regclass, r.olds, r.news);
         ELSE
             PERFORM synapse.follow_rows(r.kind, r.rows_of::regclass, r.olds, r.news);
         END IF;

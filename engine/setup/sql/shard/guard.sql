@@ -71,7 +71,11 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
            (VALUES ('UPDATE'), ('DELETE')) AS e (event)
      GROUP BY confrelid, event
     UNION ALL
-    SELECT relation, 'synapse_shard_elsewhere', 'BEFORE INSERT', NULL, 'refuse_unsharded', '' FROM synapse.unsharded
+    SELECT relation, e.*, 'refuse_unsharded', ''
+      FROM synapse.unsharded,
+           (VALUES ('synapse_shard_elsewhere'::name, 'BEFORE INSERT', NULL),
+                   -- A trigger's dynamic SQL would find no row, and go on.
+                   ('synapse_shard_absent', 'BEFORE UPDATE OR DELETE', 'pg_trigger_depth() > 0')) AS e
      WHERE NOT synapse.is_main() AND EXISTS (SELECT FROM synapse.kinds)
     UNION ALL
     SELECT relation, name, 'AFTER ' || event,
@@ -91,6 +95,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
     TABLE synapse.key_triggers
     UNION ALL
     TABLE synapse.child_triggers
+    UNION ALL
+    TABLE synapse.forward_triggers
 $view$); END $$;
 
 -- The functions that were written for a trigger go with it, and no dump has them.
@@ -120,8 +126,6 @@ DECLARE
                            UNION
                            SELECT tgrelid FROM pg_trigger
                             WHERE tgname = 'synapse_shard_partition' AND pg_partition_root(tgrelid) IS NULL);
-    v_oid   oid;
-    t       record;
 BEGIN
     PERFORM synapse.write_match(u)
        FROM synapse.unpaired u
@@ -129,10 +133,24 @@ BEGIN
     PERFORM synapse.write_key(k) FROM synapse.checked_keys k
       WHERE relkind = 'r' AND (p_changed IS NULL OR root = ANY (v_roots));
     PERFORM synapse.write_child(k) FROM synapse.all_kinds k WHERE guard IS NOT NULL;
+    PERFORM synapse.place_guards(NULL);
+END $$;
+
+-- Gives one table just the triggers of synapse.shard_triggers, or all tables.
+CREATE OR REPLACE FUNCTION synapse.place_guards(p_table oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
+SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
+SET standard_conforming_strings = on
+AS $$
+DECLARE
+    v_oid oid;
+    t     record;
+BEGIN
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
-               FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '^[!~]?synapse_shard_' AND tgisinternal) g
+               FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '(^|[!~ ])synapse_shard_' AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
-              WHERE name IS NULL OR tgname IS NULL ORDER BY name IS NOT NULL, coalesce(relation, tgrelid)
+              WHERE (name IS NULL OR tgname IS NULL) AND (coalesce(relation, tgrelid) = p_table) IS NOT FALSE
+              ORDER BY name IS NOT NULL, coalesce(relation, tgrelid)
     LOOP
         IF t.name IS NULL THEN
             EXECUTE format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass);
@@ -145,7 +163,7 @@ BEGIN
                        t.name, t.moment, t.relation::regclass,
                        CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen', 'check_set_ids',
                                                 'before_insert', 'after_insert')
-                                 OR t.moment = 'BEFORE TRUNCATE'
+                                 OR t.moment = 'BEFORE TRUNCATE' OR t.name ~ 'synapse_shard_([0-9]+s.|absent)$'
                             THEN 'STATEMENT' ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger
@@ -157,8 +175,13 @@ BEGIN
         DELETE FROM pg_depend
          WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass)
            AND refobjsubid <> 0;
+        -- A CASCADE has to drop the same objects in all cells.
+        DELETE FROM pg_depend
+         WHERE t.function = 'queue_event' AND (classid, objid, deptype) = ('pg_trigger'::regclass, v_oid, 'n')
+           AND refobjid <> 'synapse.queue_event'::regproc;
     END LOOP;
     PERFORM synapse.tie_to_foreign_keys(), synapse.write_runners(), synapse.tie_to_triggers();
+    PERFORM CASE WHEN synapse.is_main() THEN synapse.write_copies() ELSE synapse.extend_conditions(p_table) END;
 END $$;
 
 -- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's
@@ -236,15 +259,19 @@ BEGIN
       WHERE tg_tag ~ '^(DROP|ALTER) ' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
         AND NOT synapse.is_main();
     -- Endpoints have to have the ids of such a sequence searched for.
-    PERFORM synapse.at_commit('announce_code')
-      WHERE tg_tag = 'ALTER SEQUENCE' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
-        AND EXISTS (SELECT FROM pg_event_trigger_ddl_commands() JOIN synapse.id_columns ON sequence = objid
-                     WHERE NOT never_repeats);
+    IF tg_tag = 'ALTER SEQUENCE' AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on' THEN
+        PERFORM synapse.at_commit('announce_code')
+          WHERE EXISTS (SELECT FROM pg_event_trigger_ddl_commands() JOIN synapse.id_columns ON sequence = objid
+                         WHERE NOT never_repeats);
+    END IF;
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
-    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
+    -- Our own statements are many, and the queries below would be planned for each.
+    IF current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore' THEN
+        RETURN;
+    ELSIF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
        AND NOT v_is_of_key
-       OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
+       AND NOT (tg_tag ~ ' (FUNCTION|ROUTINE|TRIGGER)$' AND EXISTS (TABLE synapse.forwardable))
        OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.

@@ -27,12 +27,9 @@ pub(crate) async fn rows(session: &Client) -> Result<[Vec<Row>; 2], Error> {
 /// `rows` are the lasting ones. A temporary name stays unknown, so its own session is inspected after it.
 pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Error> {
     let mut all = off_thread(move || rows.iter().map(code).collect::<Result<Vec<_>, _>>()).await??;
-    for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {
-        if !is_custom(session, &name).await? {
-            for (.., code) in &mut all {
-                code.settings.remove(&name);
-            }
-        }
+    let custom = custom_settings(session, &all).await?;
+    for (.., code) in &mut all {
+        code.settings.retain(|name| custom.contains(name));
     }
     let mut reach = off_thread(move || Reach::of(&all)).await?;
     reach.has_cached_sequence = session.query_one(HAS_CACHED_SEQUENCE, &[]).await?.try_get(0)?;
@@ -42,6 +39,15 @@ pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Erro
 /// Megabytes of sources must not hold up the renewal of the lease.
 pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(Error::Task)
+}
+
+/// The settings that this code names, and that the server cannot list.
+pub(super) async fn custom_settings(session: &Client, all: &[(Use, String, Code)]) -> Result<BTreeSet<String>, Error> {
+    let mut custom = BTreeSet::new();
+    for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {
+        custom.extend(is_custom(session, &name).await?.then_some(name));
+    }
+    Ok(custom)
 }
 
 /// The server lists an extension's settings itself, and a client may have no right to read one.
@@ -55,7 +61,7 @@ async fn is_custom(session: &Client, setting: &str) -> Result<bool, Error> {
 pub(crate) fn way(word: &str) -> Use {
     match word {
         "call" => Use::Call,
-        "read" => Use::Read,
+        "read" | "using" => Use::Read,
         "login" => Use::Login,
         _ if events(word).is_some() => Use::Write,
         _ => Use::Implicit,
@@ -68,7 +74,7 @@ pub(crate) fn events(word: &str) -> Option<Events> {
         "write" => Some(Events::ALL),
         "insert" => Some(Events::INSERT),
         "update" => Some(Events::UPDATE),
-        "store" => Some(Events::INSERT.or(Events::UPDATE)),
+        "store" | "with_check" => Some(Events::INSERT.or(Events::UPDATE)),
         "delete" => Some(Events::DELETE),
         "truncate" => Some(Events::TRUNCATE),
         _ => None,
@@ -83,7 +89,7 @@ pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
         ("known", _) => Code::default(),
         ("immutable", _) => Code::default().with(Leaves::IMMUTABLE),
         ("typed", _) => Code::default().with(Leaves::BINDS_TYPES),
-        ("source", Ok(source)) => Code::scan(source).with(Leaves::USER_CODE),
+        ("source", Ok(source)) => Code::scan(source).without_false_state(source).with(Leaves::USER_CODE),
         ("opaque", Ok(source)) => Code::scan_other_language(source),
         ("setting", Ok(numbers)) => {
             let bytes = numbers.split(' ').filter_map(|number| number.parse::<i16>().ok());

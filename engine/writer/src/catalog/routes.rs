@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use synapse_shard_classify::{Sources, Use};
+use synapse_shard_classify::{Code, Sources, Use};
 use synapse_shard_sql::{
-    Argument, CheckedKey, CheckedKeys, Distribution, ForeignKey, Generated, KeyType, Loans, LooseKey, Numbered,
-    Relation, Sharded, Tables, UniqueKey,
+    Argument, CheckedKey, CheckedKeys, Distribution, Events, ForeignKey, Generated, KeyType, Loans, LooseKey, Numbered,
+    Relation, Sharded, Shards, Tables, UniqueKey,
 };
 use tokio_postgres::{Client, Row};
 
@@ -149,11 +149,21 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
             _ => {}
         }
     }
-    let routines = routines::read(session).await?;
+    let (routines, early) = (routines::read(session).await?, routines::early(session).await?);
     sources.deferred = routines::deferred(session).await?;
+    sources.forwardable = routines::forwardable(session).await?;
+    let parse = move || add(&mut sources, &code, &tables).map(|()| (sources, tables));
+    let (mut sources, mut tables) = reach::off_thread(parse).await??;
+    if !sources.forwardable.is_empty() {
+        sources.settings = reach::custom_settings(session, &sources.code).await?;
+        sources.settings.retain(|name| !name.starts_with("synapse."));
+    }
     reach::off_thread(move || {
-        add(&mut sources, &code, &tables)?;
         sources.note_proven_footprints(&routines, &mut tables);
+        for (table, function) in early {
+            let uses_shard = tables.calls.get(&function).is_some_and(|it| it.shards != Shards::None);
+            tables.early_code.extend(uses_shard.then_some(table));
+        }
         if !temporary.is_empty() {
             place_temporary(&mut tables, sources, &temporary)?;
         }
@@ -209,6 +219,15 @@ fn add(sources: &mut Sources, rows: &[Row], tables: &Tables) -> Result<(), Error
             (how, kind) if let (Some(cause), Some(events)) = (reach::events(how), reach::events(kind)) => {
                 let cascade = [(row.try_get("name")?, cause), (row.try_get("what")?, events)];
                 sources.cascades.push(cascade);
+            }
+            // The policies of a table count as a function that it calls, so that they can have a proof.
+            (clause @ ("using" | "with_check"), _) => {
+                let (how, table, code) = reach::code(row)?;
+                let function = routines::of_policies(&table, clause);
+                let call = Code::using(Use::Call, &function).on(reach::events(clause).unwrap_or_default());
+                sources
+                    .code
+                    .extend([(how, table, call), (Use::Call, function, code.on(Events::ALL))]);
             }
             // A function takes or returns a table's row.
             ("call", "read") if tables.relations.contains_key(row.try_get::<_, &str>("what")?) => {}

@@ -1,6 +1,6 @@
-//! Reads the functions whose bodies may prove that they keep to some shard keys.
+//! Reads the functions whose bodies may prove that they keep to some shard keys, and the forms of triggers.
 
-use synapse_shard_classify::{Input, Routine};
+use synapse_shard_classify::{Forwardable, Input, Routine};
 use tokio_postgres::Client;
 
 use crate::catalog::routes::key_type;
@@ -25,8 +25,35 @@ const ROUTINES: &str = r"
                      WHERE tgfoid = own.oid AND tgparentid = 0) AS triggers
      WHERE copies = 1 AND lanname IN ('sql', 'plpgsql') AND prosqlbody IS NULL AND concat(proargdefaults) !~ ':funcid \d{5}'
        AND EXISTS (SELECT FROM synapse.kinds)";
+/// Each clause with a query or a function becomes a statement that reads a row with the key `$1`. In a subquery the server prints each
+/// column with its table, but for those of a `FULL JOIN … USING`.
+const POLICIES: &str = r"
+    SELECT relname::text, clause, nspname::text, shard_key::text,
+           string_agg(format('SELECT FROM %I.%I WHERE %I = $1 AND %s',
+                             nspname, relname, shard_key, pg_get_expr(tree, polrelid)), ';' ORDER BY polname)
+      FROM pg_policy JOIN synapse.all_kinds ON relation = polrelid JOIN pg_class c ON c.oid = polrelid
+      JOIN pg_namespace n ON n.oid = relnamespace,
+           LATERAL (VALUES ('using', polqual), ('with_check', polwithcheck)) AS clauses (clause, tree)
+     WHERE shard_key IS NOT NULL AND NOT follows AND tree::text ~ 'SUBLINK|:(funcid|resulttype) \d{5}'
+       AND NOT EXISTS (SELECT FROM pg_policy p JOIN pg_class o ON o.oid = p.polrelid WHERE o.relname = c.relname AND o.oid <> c.oid)
+       AND NOT EXISTS (SELECT FROM pg_proc WHERE proname::text = concat(relname, '_policy_', clause))
+     GROUP BY 1, 2, 3, 4 HAVING bool_and(tree::text !~ ':jointype 2 ')";
+/// `BEFORE INSERT` triggers, defaults, checks and policies, each with all tables through which it gets rows.
+const EARLY: &str = "SELECT DISTINCT relname::text, function FROM synapse.kinds \
+    JOIN pg_class c ON c.oid = ANY (relation::oid || ARRAY(SELECT pg_partition_ancestors(relation)::oid)), LATERAL (\
+        SELECT proname::text FROM pg_proc p JOIN pg_depend ON (refclassid, refobjid) = (p.tableoid, p.oid) WHERE (classid, objid) IN (\
+            SELECT tableoid, oid FROM pg_trigger WHERE tgrelid = relation AND tgtype & 6 = 6 AND NOT tgisinternal \
+            UNION ALL SELECT tableoid, oid FROM pg_attrdef WHERE adrelid = relation \
+            UNION ALL SELECT tableoid, oid FROM pg_constraint WHERE conrelid = relation) \
+        UNION ALL SELECT relname || '_policy_' || unnest('{using, with_check}'::text[]) WHERE relrowsecurity) AS its (function) \
+    WHERE key IS NOT NULL";
 /// They run when the statement's check is over.
 const DEFERRED: &str = "SELECT DISTINCT proname::text FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE tgdeferrable AND NOT tgisinternal";
+/// Code is known by bare names, so all triggers of sharded tables with these names must have the form.
+const FORWARDABLE: &str = "SELECT relname::text, proname::text, min(label), bool_and(is_of_row) \
+    FROM pg_trigger t JOIN synapse.kinds ON (relation, kind) = (tgrelid, 'sharded') JOIN pg_class c ON c.oid = tgrelid \
+    JOIN pg_proc p ON p.oid = tgfoid LEFT JOIN synapse.forwardable ON trigger = t.oid \
+    WHERE NOT tgisinternal AND tgtype & 28 <> 0 GROUP BY 1, 2 HAVING count(label) = count(*)";
 
 pub(super) async fn read(session: &Client) -> Result<Vec<Routine>, Error> {
     let mut all = Vec::new();
@@ -46,13 +73,48 @@ pub(super) async fn read(session: &Client) -> Result<Vec<Routine>, Error> {
                 is_column,
             })),
             tables: schemas.into_iter().zip(tables).collect(),
+            key_of_policy: None,
+        });
+    }
+    for row in session.query(POLICIES, &[]).await? {
+        let Ok(source) = row.try_get(4) else { continue };
+        all.push(Routine {
+            name: of_policies(row.try_get(0)?, row.try_get(1)?),
+            source,
+            inputs: Vec::new(),
+            tables: vec![(row.try_get(2)?, row.try_get(0)?)],
+            key_of_policy: row.try_get(3)?,
         });
     }
     Ok(all)
+}
+
+/// The name under which one clause of all policies of a table counts as a function.
+pub(super) fn of_policies(table: &str, clause: &str) -> String {
+    format!("{table}_policy_{clause}")
 }
 
 /// The functions of the triggers that can be deferred.
 pub(super) async fn deferred(session: &Client) -> Result<Vec<String>, Error> {
     let rows = session.query(DEFERRED, &[]).await?;
     Ok(rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
+}
+
+pub(super) async fn forwardable(session: &Client) -> Result<Vec<Forwardable>, Error> {
+    let mut all = Vec::new();
+    for row in session.query(FORWARDABLE, &[]).await? {
+        all.push(Forwardable {
+            table: row.try_get(0)?,
+            function: row.try_get(1)?,
+            label: row.try_get(2)?,
+            is_of_rows: row.try_get(3)?,
+        });
+    }
+    Ok(all)
+}
+
+/// Sharded tables, each with a function that runs for a new row before its conflicts are found.
+pub(super) async fn early(session: &Client) -> Result<Vec<(String, String)>, Error> {
+    let rows = session.query(EARLY, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

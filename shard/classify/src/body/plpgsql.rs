@@ -91,6 +91,8 @@ impl Parts {
                 Some((word, value)) if word.is(&["next"]) => self.expression(value),
                 _ => self.expression(rest),
             },
+            "notify" => self.statements.push("SELECT pg_notify()".to_owned()),
+            "execute" => self.read_of_field(rest)?,
             "raise" => self.raise(rest),
             "get" => self.assign(rest),
             "call" => {
@@ -159,6 +161,32 @@ impl Parts {
             None => self.expression(values),
         }
         Some(rest)
+    }
+
+    /// `EXECUTE 'SELECT $1.' || quote_ident(name) USING NEW INTO value` is how a library's trigger reads a column by its name.
+    fn read_of_field(&mut self, all: &Words<'_>) -> Option<()> {
+        let (text, clauses) = all.split_at(all.iter().position(|word| word.is(&["using", "into"]))?);
+        let is_outside = |word: &&Word<'_>| word.depth == 0;
+        let pattern = text
+            .get(2)
+            .filter(|_| text[0].is(&["format"]) && text.get(3).is_some_and(|it| it.text == ","));
+        let shape = String::from_iter(text.iter().filter(is_outside).chain(pattern).map(|word| word.text));
+        let shape = shape
+            .to_lowercase()
+            .replace(' ', "")
+            .replace("($1)", "$1")
+            .replace("::text'", "'");
+        ["'select$1.'||quote_ident()", "format()'select$1.%i'"]
+            .contains(&&*shape)
+            .then_some(())?;
+        self.expression(text);
+        for clause in clauses.chunk_by(|_, next| !next.is(&["using", "into"])) {
+            match clause[0].is(&["into"]) {
+                true => self.assign(&clause[1..]),
+                false => self.expression(&clause[1..]),
+            }
+        }
+        Some(())
     }
 
     fn raise(&mut self, all: &Words<'_>) {

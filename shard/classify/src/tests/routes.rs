@@ -108,6 +108,7 @@ fn route(cache: &mut Cache, sql: &str) -> String {
     let all = [
         route.main.as_ref().map(|_| "main".to_owned()),
         (route.broadcast > Broadcast::None).then(|| format!("{:?}", route.broadcast)),
+        route.forwarded.as_ref().map(|_| "forwards".to_owned()),
         route.each_cell.then(|| "each".to_owned()),
         route.body.clone().map(|range| format!("[{}]", sql[range].trim())),
     ];
@@ -175,9 +176,17 @@ fn route_with(name: &str, source: &str) -> String {
         "SELECT f(1, 2)"
     } else {
         routine.tables.push(of_f);
-        sources
-            .code
-            .push((Use::Write, "f".to_owned(), Code::using(Use::Call, name)));
+        sources.code.push((
+            Use::Write,
+            "f".to_owned(),
+            Code::using(Use::Call, name).on(Events::INSERT),
+        ));
+        sources.forwardable.extend((name != "t").then(|| crate::Forwardable {
+            table: "f".to_owned(),
+            function: name.to_owned(),
+            label: name.to_owned(),
+            is_of_rows: name == "after_row",
+        }));
         "INSERT INTO f VALUES (1, 7)"
     };
     sources.note_proven_footprints(&[routine], &mut tables);

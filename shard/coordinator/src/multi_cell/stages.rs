@@ -137,8 +137,8 @@ async fn write(
     for &cell in &assignment.of_fragments[at] {
         let printed = run.plan.write(at, run.parameters(), assignment.strays(cell), limit);
         let mut turn = branches.turn_in(cell)?;
-        if let Some(sql) = claims::setting(&mut turn, &run.query.verdict) {
-            internal::run(&mut turn.binding, &Bound::of(sql, &[]));
+        for sql in claims::settings(&mut turn, &run.query.verdict) {
+            internal::run(&mut turn.binding, &Bound::of(&sql, &[]));
         }
         note_piece(&mut turn, &run.query.verdict, Touch::Changes);
         internal::run(&mut turn.binding, &run.bound(&printed, Results::Text));

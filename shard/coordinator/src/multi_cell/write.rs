@@ -72,8 +72,8 @@ impl Unproven {
 pub(super) async fn write(branches: &mut Branches<'_, impl Cells>, stream: &mut Stream) -> Result<(), Failure> {
     let mut claiming = BTreeSet::new();
     for cell in stream.cells.clone() {
-        if let Some(sql) = claims::setting(&mut branches.turn_in(cell)?, &stream.verdict) {
-            branches.put(cell, &Bound::of(sql, &[]))?;
+        for sql in claims::settings(&mut branches.turn_in(cell)?, &stream.verdict) {
+            branches.put(cell, &Bound::of(&sql, &[]))?;
             claiming.insert(cell);
         }
     }

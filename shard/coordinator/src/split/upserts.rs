@@ -5,7 +5,7 @@
 
 use synapse_shard_classify::Effect;
 use synapse_shard_map::ShardSet;
-use synapse_shard_relay::{Sent, Status, commit};
+use synapse_shard_relay::{Problem, Sent, Status, commit};
 use synapse_shard_sql::{Route, Split, Upsert};
 
 use super::fragments::Portions;
@@ -49,6 +49,12 @@ pub(super) fn settle(splitting: &mut Splitting, turn: &mut Turn<'_>) -> Sent {
     let meets = match turn.state.progress.upserted.take() {
         None if turn.distributed().claiming.is_due() && splitting.sent > 0 => return Err(turn.pause(Task::Claims)),
         None | Some(Upserted::Stands) => return Ok(()),
+        Some(Upserted::Meets(_)) if splitting.route().has_early_code => {
+            let what =
+                "ON CONFLICT meets a row of another cell, and a BEFORE trigger or a policy needs that of the new row";
+            let problem = Problem::new("0A000", what).hint("Send an UPDATE, and then an INSERT if that finds no row.");
+            return turn.binding.refuse_statement(problem);
+        }
         Some(Upserted::Meets(shard)) => Some(ShardSet::from_iter([shard])),
         Some(Upserted::GaveWay) => None,
     };

@@ -221,7 +221,7 @@ impl<'a> Parts<'a> {
             let code = tables.of_write(&earlier.name, *how);
             let is_reached = match table.storage {
                 Storage::Sharded { .. } | Storage::Tenant { .. } => code.shards != Shards::None,
-                _ => code.main,
+                _ => code.main || tables.forwarded.has_write(&earlier.name, *how),
             };
             let what = format!(
                 "the statement needs several cells, and the triggers or foreign keys of {} would act before it writes {}",

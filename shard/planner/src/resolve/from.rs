@@ -156,7 +156,10 @@ impl<'a> Resolver<'a> {
             Storage::View { .. } | Storage::Catalog => {}
             Storage::Main => sees_no_shard(self.tables, &table.name, footprint)?,
             Storage::Reference | Storage::Sharded { .. } | Storage::Tenant { .. } => {
-                sees_no_shard(self.tables, &table.name, footprint)?;
+                // A policy that keeps to its row's shard key finds its rows in any cell.
+                let is_sharded = matches!(table.storage, Storage::Sharded { .. });
+                let unproven = footprint.filter(|it| !is_sharded || it.shards != Shards::Own);
+                sees_no_shard(self.tables, &table.name, unproven)?;
                 let what = format!(
                     "the code behind {} needs cell main, and the statement needs others",
                     table.name
