@@ -3,7 +3,7 @@ nodes: 3
 # More cells beside main, for sharded tables, like [{ name: b, nodes: 3 }]. Their nodes are b_0, b_1, and so on.
 # They need `endpoint.enabled` with a quorum, and share all other values with main.
 cells: []
-# The most nodes that the cluster will ever have, and with cells one more for each. It cannot be changed later.
+# The most nodes of the cell main. So many nodes and cells get their own ranges of sequences. It cannot be changed later.
 # Choose 32 for a new cluster. 16 is what a release has that was installed without this value.
 maxNodes: 16
 # The database that is replicated. It cannot be changed later.

@@ -115,8 +115,8 @@ class Chart(unittest.TestCase):
             ("name", {"cells": [b | {"name": "b_1"}]}),
             ("nodes", {"cells": [{"name": "b"}]}),
             ("nodes", {"cells": [b | {"nodes": 0}]}),
-            ("maxNodes is 16, and these nodes and cells need 17", {"cells": [b | {"nodes": 12}]}),
-            ("maxNodes is 2, and these nodes and cells need 3", {"maxNodes": 2}),
+            ("maxNodes is 16, and the cell main needs 17", {"nodes": 16, "cells": [b]}),
+            ("maxNodes is 2, and the cell main needs 3", {"maxNodes": 2}),
         ]:
             with self.subTest(values):
                 self.assertIn(said, run(*HELM, "--values", scratch_file("values.yaml", {"endpoint": ENDPOINT} | values), code=1))

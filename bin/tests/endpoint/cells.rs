@@ -19,6 +19,7 @@ mod moves;
 mod order;
 mod ordinary;
 mod past;
+mod places;
 mod points;
 mod queries;
 mod references;

@@ -49,7 +49,6 @@ All cells as a list in JSON, main first. Each has:
   {{- $selector := printf "%s\napp.kubernetes.io/component: cell-%s" $labels .name }}
   {{- $cells = append $cells (dict "name" .name "nodes" .nodes "set" (printf "%s-%s" $name .name) "prefix" (printf "%s_" .name) "selector" $selector) }}
   {{- $names = append $names .name }}
-  {{- $places = add $places .nodes 1 }}
 {{- end }}
 {{- if and .Values.cells (not .Values.endpoint.enabled) }}
   {{- fail "cells need endpoint.enabled: only an endpoint routes to them" }}
@@ -58,7 +57,7 @@ All cells as a list in JSON, main first. Each has:
   {{- fail "cells need an endpoint.quorum other than off: shards do not move without one" }}
 {{- end }}
 {{- if gt $places (include "synapsedb.maxNodes" . | int) }}
-  {{- fail (printf "maxNodes is %s, and these nodes and cells need %d; it cannot be raised for a cluster that exists" (include "synapsedb.maxNodes" .) $places) }}
+  {{- fail (printf "maxNodes is %s, and the cell main needs %d; it cannot be raised for a cluster that exists" (include "synapsedb.maxNodes" .) $places) }}
 {{- end }}
 {{- toJson $cells }}
 {{- end }}

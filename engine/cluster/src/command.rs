@@ -134,11 +134,21 @@ pub enum Command {
         /// The cell.
         cell: CellName,
     },
+    /// A node joins a cluster with cells whose places are taken. It, or its new cell, gets a place beyond them, which has no
+    /// range of any sequence. Since version 5.
+    JoinWithoutRange {
+        /// The node.
+        node: Origin,
+        /// The cell.
+        cell: CellName,
+    },
 }
 
 impl Command {
     /// The version of the commands that this program knows. All members must know a command before it is proposed.
-    pub const VERSION: u16 = 4;
+    pub const VERSION: u16 = 5;
+    /// The version from which on members know places without a range.
+    pub const WITHOUT_RANGE: u16 = 5;
     /// The version from which on members know cells.
     pub const CELLS: u16 = 4;
     /// The version from which on members know terms, and provisional commits in blocks.

@@ -216,7 +216,8 @@ impl State {
                 epoch,
                 inherited,
             } => self.begin_term(lease, *epoch, *inherited),
-            Command::JoinCell { node, cell } => self.join(*node, *cell),
+            Command::JoinCell { node, cell } => self.join(*node, *cell, self.places),
+            Command::JoinWithoutRange { node, cell } => self.join(*node, *cell, self.places_for(*cell)),
         }
     }
 

@@ -257,7 +257,7 @@ impl Config {
         if config.replication.journal_limit < Bytes(64 << 20) {
             return Err("[replication] journal-limit: expected at least \"64MB\"".to_owned());
         }
-        if usize::from(config.replication.max_nodes) < config.cluster.join.len() + 1 {
+        if config.node.cell.is_main() && usize::from(config.replication.max_nodes) < config.cluster.join.len() + 1 {
             return Err(format!(
                 "[replication] max-nodes = {}: the cluster has {} nodes already",
                 config.replication.max_nodes,

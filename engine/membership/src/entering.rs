@@ -200,7 +200,16 @@ fn entry(
         }
     }
     let remove = earlier.map(|earlier| Command::Member(MemberChange::Remove(earlier)));
-    let join = Command::join(node, cell);
+    let (mut join, mut tried) = (Command::join(node, cell), state.clone());
+    let replies = Vec::from_iter(remove.iter().chain([&join]).map(|command| tried.apply(command)));
+    let is_full = replies.contains(&Agreed::Refused(Refusal::NoPlace(state.places())));
+    // Only a cluster that needs the command gets it, because version 0.2.0 cannot read its log afterwards.
+    if is_full && state.commands().min(profile.commands) >= Command::WITHOUT_RANGE {
+        let beyond = Command::JoinWithoutRange { node, cell };
+        if tried.apply(&beyond) == Agreed::Changed {
+            join = beyond;
+        }
+    }
     let describe = Command::Describe { node: name, profile };
     Ok(remove.into_iter().chain([join, describe]).collect())
 }

@@ -6,12 +6,10 @@ use synapse_engine_identity::CellName;
 use synapse_wal_retry::Schedule;
 
 use crate::error::{Error, Result};
-use crate::ports::PortPlan;
+use crate::ports::{NODES_MAX, PortPlan};
 use crate::up::Options;
 use crate::{Sandbox, http};
 
-/// The default of `[replication] max-nodes`. Each node takes one of these places, and each cell one more.
-const PLACES: usize = 16;
 const ADD_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -21,7 +19,7 @@ pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>
     if cells == 1 {
         return Ok(Vec::new());
     }
-    let most = (PLACES / nodes.saturating_add(1)).max(1);
+    let most = (NODES_MAX / nodes.max(1)).max(1);
     if !(1..=most).contains(&cells) {
         let what = format!("--cells {cells}: expected 1 to {most} with --nodes {nodes}");
         return Err(Error::Usage { what });
@@ -70,7 +68,7 @@ mod tests {
         assert_eq!(planned(2, 3).as_deref(), Ok("b/b1 b/b2 c/c1 c/c2"));
         assert_eq!(planned(15, 1).as_deref(), Ok(""));
         assert!(planned(3, 4).is_ok());
-        for (nodes, cells) in [(3, 0), (3, 5), (0, 2), (usize::MAX, 2), (1, usize::MAX)] {
+        for (nodes, cells) in [(3, 0), (3, 6), (0, 2), (usize::MAX, 2), (1, usize::MAX)] {
             assert_eq!(planned(nodes, cells), Err(2), "{nodes} {cells}");
         }
     }

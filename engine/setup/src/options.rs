@@ -31,9 +31,9 @@ pub struct Share {
     nodes: u16,
 }
 
-/// The ordinal lies outside the number of nodes, or that number is zero.
+/// The number of nodes is zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid node ordinal {ordinal} of {nodes}: expected 0 to one less than max-nodes")]
+#[error("invalid node ordinal {ordinal} of {nodes}: max-nodes must be at least 1")]
 pub struct InvalidShare {
     /// What was given as the ordinal.
     pub ordinal: u16,
@@ -42,12 +42,12 @@ pub struct InvalidShare {
 }
 
 impl Share {
-    /// Part `ordinal`, counted from 0, of `nodes`.
+    /// Part `ordinal`, counted from 0, of `nodes`. A node beyond these has no part.
     ///
     /// # Errors
-    /// When `ordinal` is not below `nodes`.
+    /// When `nodes` is 0.
     pub const fn new(ordinal: u16, nodes: u16) -> std::result::Result<Self, InvalidShare> {
-        if ordinal < nodes {
+        if nodes > 0 {
             Ok(Share { ordinal, nodes })
         } else {
             Err(InvalidShare { ordinal, nodes })

@@ -78,7 +78,7 @@ impl<'a> Rebalancer<'a> {
             placement.moving = None;
         }
         let mut obstacles = Vec::from_iter(plan::obstacles(self.writers, &survey.placements).await?);
-        obstacles.extend(plan::other_locales(self.writers, &moves).await);
+        obstacles.extend(plan::unfit_targets(self.writers, &moves).await);
         Ok(Plan {
             moves,
             obstacles,

@@ -124,7 +124,7 @@ impl State {
 
     pub(super) fn change_members(&mut self, change: &MemberChange) -> Result<bool, Refusal> {
         match *change {
-            MemberChange::Join(origin) => self.join(origin, CellName::MAIN),
+            MemberChange::Join(origin) => self.join(origin, CellName::MAIN, self.places),
             MemberChange::Remove(origin) => self.remove(origin),
             MemberChange::Count { by, .. } | MemberChange::Hold { by, .. } | MemberChange::Complete { by, .. } => {
                 let cell = self.cell_of(by);
@@ -133,7 +133,24 @@ impl State {
         }
     }
 
-    pub(super) fn join(&mut self, origin: Origin, cell: CellName) -> Result<bool, Refusal> {
+    /// How many places [`Command::JoinWithoutRange`] can choose from.
+    pub(super) fn places_for(&self, cell: CellName) -> u16 {
+        let members = self.members(cell);
+        let used = BTreeSet::from_iter(members.iter().filter_map(|(_, member)| member.ordinal));
+        // A node that replaces another waits for its range.
+        let gets_free = (&members.ordinals() - &used)
+            .first()
+            .is_some_and(|place| *place < self.places);
+        // Without a place of their own, the writers of `main` draw in the ranges of their nodes.
+        let needs_range = cell.is_main() && (self.cells.is_empty() || used.contains(&(self.places - 1)));
+        if gets_free || needs_range {
+            self.places
+        } else {
+            u16::MAX
+        }
+    }
+
+    pub(super) fn join(&mut self, origin: Origin, cell: CellName, places: u16) -> Result<bool, Refusal> {
         if self.members(cell).contains(origin) {
             return Ok(false);
         }
@@ -153,10 +170,13 @@ impl State {
         if !cell.is_main() || !self.cells.is_empty() {
             taken.extend(self.cells().filter_map(|(cell, _)| self.writers_place(cell)));
         }
-        let mut free = (0..self.places).filter(|place| !taken.contains(place));
-        let place = free.next().ok_or(Refusal::NoPlace(self.places))?;
-        if !cell.is_main() && !self.cells.contains_key(&cell) {
-            let place = free.next_back().ok_or(Refusal::NoPlace(self.places))?;
+        let [mut free, mut beyond] =
+            [0..self.places, self.places..places].map(|all| all.filter(|it| !taken.contains(it)));
+        let is_new = !cell.is_main() && !self.cells.contains_key(&cell);
+        // The last range goes to the cell's writers.
+        let of_writers = is_new.then(|| free.next_back().or_else(|| beyond.next())).flatten();
+        let place = free.chain(beyond).next().ok_or(Refusal::NoPlace(self.places))?;
+        if let Some(place) = of_writers {
             self.cells.entry(cell).or_default().place = place;
         }
         let (members, _) = self.cell_mut(cell);

@@ -17,6 +17,9 @@ BEGIN
     IF p_of.in_main OR NOT synapse.is_shared_by_cells(p_of.sequence) THEN
         RETURN false;
     END IF;
+    -- It has lost its CACHE or CYCLE. The session's currval is of before, and no draw that main would have to lend.
+    PERFORM synapse.note_loan(sequence, ARRAY[NULL, NULL, synapse.drawn_by_session(sequence), NULL, 1])
+       FROM synapse.reserved WHERE sequence = p_of.sequence AND counts = 'cluster' AND state <> 'borrowed';
     INSERT INTO synapse.reserved AS r (sequence, ordinal, low, high, free, state, counts, bounds)
     VALUES (p_of.sequence, p_of.ordinal, -9223372036854775808, 9223372036854775807, 0, 'borrowed', 'cluster', '(,)')
     ON CONFLICT (sequence) DO UPDATE

@@ -216,7 +216,10 @@ DECLARE
     v_statement text := concat(p_sequence, ' ', extract(epoch FROM statement_timestamp()));
     b           record;
 BEGIN
-    IF p_fresh IS NULL AND synapse.noted('drawing', NULL) = v_statement OR NOT synapse.is_borrowed(p_sequence) THEN
+    IF p_fresh IS NULL AND synapse.noted('drawing', NULL) = v_statement THEN
+        RETURN;
+    ELSIF NOT synapse.is_borrowed(p_sequence) THEN
+        PERFORM synapse.require_range(p_sequence);
         RETURN;
     -- A default of this row may have drawn, and its trigger will not find that number in currval.
     ELSIF synapse.loan_note(p_sequence) IS NOT NULL AND NOT synapse.keeps_draw(p_sequence, NULL, false) THEN
@@ -381,7 +384,9 @@ DECLARE
 BEGIN
     FOR v_sequence IN SELECT DISTINCT sequence FROM synapse.numbered
                         JOIN pg_attribute a ON (attrelid, attname) = (relation, name)
-                       WHERE relation = p_table AND age(a.xmin) <= 0 AND synapse.is_borrowed(sequence) LOOP
+                       WHERE relation = p_table AND age(a.xmin) <= 0
+                         AND (synapse.is_borrowed(sequence)
+                              OR synapse.is_writer() AND (SELECT writer_place >= max_nodes FROM synapse.node)) LOOP
         EXECUTE format('SELECT count(*) FROM ONLY %s', p_table::regclass) INTO v_rows;
         PERFORM synapse.prepare_draws(v_sequence, v_rows) WHERE v_rows > 0;
     END LOOP;

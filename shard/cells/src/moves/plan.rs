@@ -79,7 +79,7 @@ pub(crate) async fn plan(writers: &Writers, shards: ShardSet, target: CellName) 
     }
     if !plan.moves.is_empty() {
         plan.obstacles.extend(obstacles(writers, &involved).await?);
-        plan.obstacles.extend(other_locales(writers, &plan.moves).await);
+        plan.obstacles.extend(unfit_targets(writers, &plan.moves).await);
     }
     Ok(Some(plan))
 }
@@ -111,15 +111,37 @@ async fn cut(
     Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
 }
 
-/// A cell with another collation than `main` may give its shards away, and gets none.
-pub(crate) async fn other_locales(writers: &Writers, moves: &[PlannedMove]) -> Vec<String> {
+/// A cell with another collation than `main` may give its shards away, and gets none. Nor does one that could not draw their ids.
+pub(crate) async fn unfit_targets(writers: &Writers, moves: &[PlannedMove]) -> Vec<String> {
     let mut found = Vec::new();
     let targets = moves.iter().map(|planned| planned.target);
     for cell in BTreeSet::from_iter(targets.filter(|cell| !cell.is_main())) {
         let problems = writers.node.membership.unlike_main(cell).await.problems;
         found.extend(problems.iter().map(|problem| format!("in cell {cell}: {problem}")));
+        let without_ids = without_ids(writers, cell).await;
+        found.extend(without_ids.unwrap_or_else(|error| Some(error.to_string())));
     }
     found
+}
+
+async fn without_ids(writers: &Writers, cell: CellName) -> Result<Option<String>, Error> {
+    const NOT_LENT: &str = "SELECT sequence::regclass::text, lends FROM synapse.numbered_shards, synapse.node \
+        WHERE NOT synapse.is_shared_by_cells(sequence) ORDER BY 1 LIMIT 1";
+    let agreed = writers.node.membership.state().unwrap_or_default();
+    if agreed.writers_place(cell) < Some(agreed.places()) {
+        return Ok(None);
+    }
+    let Some(row) = writers.node.rows(NOT_LENT, &[]).await?.pop() else {
+        return Ok(None);
+    };
+    let hint = match row.try_get(1)? {
+        true => "give it CACHE 1, NO CYCLE and a positive INCREMENT",
+        false => "cells that version 0.2.0 has begun need ranges, so choose an earlier cell",
+    };
+    let sequence: &str = row.try_get(0)?;
+    Ok(Some(format!(
+        "cell {cell} has no range of sequence {sequence}, because it has joined beyond max-nodes; hint: {hint}"
+    )))
 }
 
 /// The first of `cells` is the target.

@@ -56,6 +56,30 @@ fn a_name_is_in_one_cell_and_a_cell_that_has_ended_stays_so() {
 }
 
 #[test]
+fn max_nodes_bounds_one_cell_and_not_several() {
+    let beyond = |name: &str, of: &str| Command::JoinWithoutRange {
+        node: life(name, 1),
+        cell: cell(of),
+    };
+    assert_eq!(refusal(&mut founded(4), &beyond("n5", "main")), Refusal::NoPlace(4));
+    let mut state = upgraded();
+    for (of, node) in (1..32).flat_map(|of| [1, 2, 3].map(|node| (of, node))) {
+        assert_eq!(
+            state.apply(&beyond(&format!("c{of}_{node}"), &format!("c{of}"))),
+            Reply::Changed
+        );
+    }
+    assert_eq!(state.apply(&beyond("n3", "main")), Reply::Changed);
+    assert_eq!((state.cells().count(), state.origins().count()), (32, 96));
+    assert_eq!(
+        ["c1", "c2", "c3"].map(|of| state.writers_place(cell(of))),
+        [6, 5, 11].map(Some)
+    );
+    assert_eq!(state.apply(&remove("c1_1", 1)), Reply::Changed);
+    assert_eq!(refusal(&mut state, &beyond("c1_4", "c1")), Refusal::NoPlace(8));
+}
+
+#[test]
 fn a_lease_has_one_text() {
     for (text, name) in [
         ("writer", Some(LeaseName::writer(CellName::MAIN))),
@@ -92,6 +116,7 @@ fn of_cells() -> impl Strategy<Value = (Command, Origin)> {
     prop_oneof![
         3 => (node(), any_cell()).prop_map(|(node, cell)| (Command::join(node, cell), node)),
         1 => node().prop_map(move |node| member(MemberChange::Remove(node), node)),
+        3 => (node(), any_cell()).prop_map(|(node, cell)| (Command::JoinWithoutRange { node, cell }, node)),
         1 => node().prop_map(|node| (Command::GiveUp(node), node)),
         2 => (node(), node()).prop_map(move |(joiner, by)| member(MemberChange::Count { joiner, by: by.node }, by)),
         2 => (node(), node(), 0..9u64).prop_map(move |(removed, by, asked)| {
