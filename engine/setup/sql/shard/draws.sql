@@ -366,12 +366,13 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.draw_triggers', $view$
                 sequence::text)) AS e (name, moment, condition, function, argument)
      WHERE relkind = 'r' OR function <> 'number_again'
     UNION ALL
-    -- In main the triggers of sequence/guard.sql do that, and these stand in for them.
+    -- In main the triggers of sequence/guard.sql do that, and these stand in for them. They are there before the second
+    -- cell is, which must not lock the tables of a running application.
     SELECT DISTINCT relation, ('synapse_shard_replica_' || moment || '_' || sequence)::name, moment || ' INSERT',
-           'NOT starts_with(current_setting(''application_name''), ''synapsed '')', (moment || '_insert')::name,
-           sequence::text
+           'NOT starts_with(current_setting(''application_name''), ''synapsed '') AND synapse.other_cells() <> ''{}''',
+           (moment || '_insert')::name, sequence::text
       FROM synapse.numbered_shards, (VALUES ('before'), ('after')) AS m (moment)
-     WHERE NOT is_key AND EXISTS (SELECT FROM synapse.node WHERE lends AND cell = 'main')
+     WHERE NOT is_key AND synapse.is_main()
 $view$); END $$;
 
 -- A schema change is about to fill a new column of this table.
