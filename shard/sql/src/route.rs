@@ -260,8 +260,8 @@ impl Route {
         if router.route.forwarded.is_some() && tree.len() > 1 {
             router.needs_main("the triggers of this text");
         }
-        // A block may write anything, and a schema change may make a key for the rows that are there.
-        if router.route.broadcast >= Broadcast::Block && router.tables.checked_keys.is_some() {
+        // A block may write anything, and a schema change may make a key for the rows that are there. Neither waits for a catalogue.
+        if router.route.broadcast >= Broadcast::Block && tables.is_none_or(|it| it.checked_keys.is_some()) {
             router.route.claims = Claims::All;
         }
         let only = tree.stmts().next().filter(|_| tree.len() == 1);

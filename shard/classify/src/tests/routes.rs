@@ -265,6 +265,18 @@ fn an_outdated_catalogue_proves_nothing() {
 }
 
 #[test]
+fn a_new_key_is_checked_also_while_the_catalogue_is_outdated() {
+    for sql in ["CREATE UNIQUE INDEX ON a (n)", "ALTER TABLE a ADD UNIQUE (n)"] {
+        let verdict = cache(Freshness::Outdated).verdict(sql.as_bytes(), Lexing::default());
+        assert_eq!(
+            verdict.route.as_ref().unwrap().claims,
+            synapse_shard_sql::Claims::All,
+            "{sql}"
+        );
+    }
+}
+
+#[test]
 fn what_is_too_deep_or_too_wide_needs_all_shards() {
     let nest = |inner: String, _| format!("SELECT ({inner})");
     let deep = (0..80).fold("SELECT FROM a WHERE k = 1".to_owned(), nest);
