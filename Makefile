@@ -152,6 +152,11 @@ sharded-applications: programs ## Compares four ORMs and six applications on two
 	@.ci/prerequisites test
 	@python3 -B bin/tests/unmodified/sharded.py target/release/synapsectl $(APPLICATIONS)
 
+.PHONY: sharded-schemas
+sharded-schemas: programs ## Six public schemas are sharded over two cells, with no changed column or key (Debian)
+	@.ci/prerequisites test
+	@python3 -B bin/tests/unmodified/schemas.py target/release/synapsectl
+
 regress: programs ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
 	@.ci/prerequisites test
 	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \
