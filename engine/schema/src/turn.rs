@@ -1,6 +1,7 @@
 //! Gets a local transaction the turn and its fences from the other nodes.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -54,6 +55,18 @@ impl Patience {
         let pause = waited.clamp(Duration::from_millis(5), crate::changes::PAUSE);
         sleep(pause.mul_f32(rand::random_range(0.2..1.0))).await;
         Ok(())
+    }
+}
+
+/// Gives up only if one holder keeps the turn for [`TURN_MAX`]. Many short changes of others are no reason to fail.
+async fn while_turns_change<T>(turn: impl Future<Output = T>, epoch: impl Fn() -> Option<u64>) -> Option<T> {
+    let mut turn = pin!(turn);
+    loop {
+        let before = epoch();
+        match timeout(TURN_MAX, &mut turn).await {
+            Err(_) if epoch() != before => {}
+            outcome => return outcome.ok(),
+        }
     }
 }
 
@@ -129,12 +142,10 @@ impl Changes {
 
     async fn lease(&self) -> Result<Option<Held>, Obstacle> {
         let name = LeaseName::schema(self.shared.cell());
-        timeout(TURN_MAX, self.membership.lease(name.clone()))
+        let present = || self.membership.state().and_then(|state| state.lease(&name).cloned());
+        while_turns_change(self.membership.lease(name.clone()), || Some(present()?.epoch))
             .await
-            .map_err(|_| {
-                let holder = self.membership.state().and_then(|state| state.lease(&name)?.holder);
-                obstacle::taken(holder.map(|holder| holder.node))
-            })
+            .ok_or_else(|| obstacle::taken(present().and_then(|lease| Some(lease.holder?.node))))
     }
 
     /// Claims the turn, and keeps the claim if no other node has one.
@@ -253,5 +264,18 @@ impl Changes {
             Err(AskError::Unreachable { why, .. }) => Reply::Later(obstacle::down(node, &why)),
             Err(AskError::Failed { why, .. }) => Reply::Later(obstacle::unfit(node, &why)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_waits_for_many_short_ones_but_not_for_one_long_one() {
+        let began = Instant::now();
+        let each_second = || Some(began.elapsed().as_secs());
+        assert_eq!(while_turns_change(sleep(5 * TURN_MAX), each_second).await, Some(()));
+        assert_eq!(while_turns_change(sleep(2 * TURN_MAX), || Some(1)).await, None);
     }
 }
