@@ -1,5 +1,7 @@
 //! What a move needs from a cell's writer, and what two writers say to each other.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
@@ -32,8 +34,13 @@ pub trait Host {
     /// Returns when each member has applied the placement, and has ended the transactions that saw an earlier one.
     fn await_readers(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// Has each member apply the placement, refuse writes under earlier versions, and end its open writes of these shards.
-    /// Then applies those writes here. False if that takes too long for a pause.
-    fn drain(&self, version: Version, shards: ShardSet) -> impl Future<Output = Result<bool, Self::Error>>;
+    /// Then applies those writes here. False if one of its waits outlasts the limit.
+    fn drain(
+        &self,
+        version: Version,
+        shards: ShardSet,
+        limit: Duration,
+    ) -> impl Future<Output = Result<bool, Self::Error>>;
     /// Has the cell's sequences skip the explicit ids of its rows. Its index will not refuse them any more.
     fn skip_ids(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// [`Borrower::before_giving`](crate::Borrower::before_giving), in a cell that borrows.

@@ -1,5 +1,7 @@
 //! The source's steps of a move, and the rules by which either cell ends one that nobody runs.
 
+use std::time::Duration;
+
 use futures_util::future::try_join;
 use synapse_engine_identity::CellName;
 
@@ -11,7 +13,11 @@ const BACKLOG_MAX: usize = 2;
 /// A stream that has not caught up after so many rounds does not gain on the writes.
 const ROUNDS_MAX: usize = 100;
 /// Each attempt to drain pauses the shards' writes.
-const PAUSES_MAX: usize = 20;
+const PAUSES_MAX: u32 = 20;
+/// How long the first pauses wait for the transactions that write the shards.
+const DRAIN_FIRST: Duration = Duration::from_millis(250);
+/// That time doubles after so many. Otherwise no shard could move whose transactions overlap, and all take longer.
+const PAUSES_ALIKE: u32 = 5;
 
 /// Runs a cell's moves. A term has one, so no recovery meets a move that is still running.
 #[derive(Debug)]
@@ -48,10 +54,11 @@ impl<'h, H: Host> Mover<'h, H> {
         self.forward(&shard_move, &mut stream).await?;
         host.ask(target, Request::Verify(id, digest)).await?;
 
-        for _ in 0..PAUSES_MAX {
+        for attempt in 0..PAUSES_MAX {
+            let limit = DRAIN_FIRST * 2_u32.pow(attempt / PAUSES_ALIKE);
             self.catch_up(&shard_move, &mut stream).await?;
             now = step(host, &now, Some(Stage::Closed)).await?;
-            if host.drain(now.version, shards).await? {
+            if host.drain(now.version, shards, limit).await? {
                 host.extend(&mut stream).await?;
                 self.forward(&shard_move, &mut stream).await?;
                 host.report_ids().await?;

@@ -95,11 +95,14 @@ impl Snapshot {
 
     /// Whether a write reaches these shards in these cells. Each has locked what it writes, so none leaves meanwhile.
     ///
+    /// A shard that has closed since it was locked still takes the write. Its move waits for that lock, so the two would
+    /// otherwise wait for each other.
+    ///
     /// # Errors
-    /// If one of them is in no cell, or is being switched.
+    /// If one of them is in no cell, or was closed before it was locked.
     pub fn admit_write(cells: &[[Snapshot; 2]], needed: ShardSet) -> Result<(), Discord> {
         let writes = cells.iter().fold(ShardSet::EMPTY, |all, [before, after]| {
-            all | before.writes & after.writes
+            all | before.writes & after.serves
         });
         (needed - writes == ShardSet::EMPTY)
             .then_some(())

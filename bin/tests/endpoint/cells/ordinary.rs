@@ -94,12 +94,7 @@ async fn each_job_runs_once_while_shards_move(cluster: &Cluster) {
                 .value("b1", &format!("SELECT synapse.shard_of({org})"))
                 .await
                 .unwrap();
-            // On a slow machine, every statement of the workers can outlast the pause.
-            let mut said = cluster.shard_move("b1", &shard, cell).await;
-            while said.contains("long transactions keep writing") {
-                said = cluster.shard_move("b1", &shard, cell).await;
-            }
-            has(&said, "exit 0");
+            has(&cluster.shard_move("b1", &shard, cell).await, "exit 0");
         }
         is_done.set(true);
     };

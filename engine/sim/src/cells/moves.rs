@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
+use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Error, Host, Move, Placement, Reply, Request, ShardSet, Stage, Version, answer};
@@ -191,7 +192,7 @@ impl Host for Writer {
         self.await_late_commits().await
     }
 
-    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, Failure> {
+    async fn drain(&self, version: Version, shards: ShardSet, _: Duration) -> Result<bool, Failure> {
         for node in self.members().await? {
             node.drained.update(|before| before.max(version));
             let is_writer = node.number == self.term.node.number;

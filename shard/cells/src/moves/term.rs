@@ -24,8 +24,6 @@ use crate::status::Progress;
 use crate::tables::changes::Rows;
 use crate::tables::{Tables, rows};
 
-/// How long a pause waits for the transactions that write its shards.
-const DRAIN_MAX: Duration = Duration::from_millis(250);
 /// Outside of a pause, a member first waits this long, and then for as long as all waits before. In between the status says for what.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 /// No wait begins after this time.
@@ -295,9 +293,9 @@ impl Host for Term {
         self.here(self.settle(Awaited::Readers(version)).await)
     }
 
-    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, StepError> {
+    async fn drain(&self, version: Version, shards: ShardSet, limit: Duration) -> Result<bool, StepError> {
         self.doing("switching");
-        let what = self.here(settle(&self.node, Awaited::Writers(shards, version), DRAIN_MAX).await)?;
+        let what = self.here(settle(&self.node, Awaited::Writers(shards, version), limit).await)?;
         if let Some(what) = &what {
             tracing::info!("shards take writes again, because the move has to wait for {what}");
         }

@@ -104,7 +104,7 @@ fn a_cell_without_shards_must_have_been_asked_too() {
 }
 
 #[test]
-fn a_write_needs_its_shards_open_before_and_after() {
+fn a_write_needs_its_shards_locked_before_and_served_after() {
     for (before, after, needed, wanted) in [
         ("0-127", "0-127", "0-255", Ok(())),
         ("1-127", "0-127", "0-255", Err(Discord::Shards)),
@@ -112,11 +112,18 @@ fn a_write_needs_its_shards_open_before_and_after() {
         ("1-127", "1-127", "1-255", Ok(())),
     ] {
         let mut cells = [still("main", "0-127", &[]), still("b", "128-255", &[])];
-        (cells[0][0].writes, cells[0][1].writes) = (set(before), set(after));
+        (cells[0][0].writes, cells[0][1].serves) = (set(before), set(after));
         assert_eq!(
             Snapshot::admit_write(&cells, set(needed)),
             wanted,
             "{before}, then {after}"
         );
     }
+}
+
+#[test]
+fn a_write_does_not_wait_for_a_move_that_waits_for_its_lock() {
+    let [locked, mut closed] = still("main", "0-255", &[]);
+    closed.writes = set("1-255");
+    assert_eq!(Snapshot::admit_write(&[[locked, closed]], ShardSet::ALL), Ok(()));
 }
