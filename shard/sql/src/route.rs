@@ -221,6 +221,10 @@ impl Route {
             let keys = router.keys();
             let before = std::mem::take(&mut router.route.broadcast);
             let does = router.statement(statement.stmt());
+            // Only the catalogue tells that a table is temporary.
+            if tables.is_none() && matches!(statement.stmt(), Node::DropStmt(drop) if !drop.concurrent) {
+                router.broadcasts(Broadcast::Schema, "a schema change");
+            }
             let is_broadcast = router.route.broadcast > Broadcast::None;
             router.route.broadcast = router.route.broadcast.max(before);
             let has_table = std::mem::take(&mut router.has_table) && does == Does::UsesRows;

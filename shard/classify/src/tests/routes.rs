@@ -277,6 +277,14 @@ fn a_new_key_is_checked_also_while_the_catalogue_is_outdated() {
 }
 
 #[test]
+fn a_table_is_dropped_in_all_cells_also_while_the_catalogue_is_outdated() {
+    let verdict = cache(Freshness::Outdated).verdict(b"DROP TABLE a", Lexing::default());
+    let route = verdict.route.as_ref().unwrap();
+    assert_eq!(route.broadcast, synapse_shard_sql::Broadcast::Schema);
+    assert_eq!(route.checks, [0]);
+}
+
+#[test]
 fn what_is_too_deep_or_too_wide_needs_all_shards() {
     let nest = |inner: String, _| format!("SELECT ({inner})");
     let deep = (0..80).fold("SELECT FROM a WHERE k = 1".to_owned(), nest);
