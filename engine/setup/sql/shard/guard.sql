@@ -101,7 +101,7 @@ $view$); END $$;
 
 -- The functions that were written for a trigger go with it, and no dump has them.
 CREATE OR REPLACE FUNCTION synapse.tie_to_triggers() RETURNS void
-LANGUAGE sql SET search_path = pg_catalog, pg_temp
+LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_nestloop = on
 AS $$
     INSERT INTO pg_depend
     SELECT p.tableoid, p.oid, 0, g.tableoid, g.oid, 0, 'i'
@@ -136,11 +136,12 @@ BEGIN
     PERFORM synapse.place_guards(NULL);
 END $$;
 
--- Gives one table just the triggers of synapse.shard_triggers, or all tables.
+-- Gives one table just the triggers of synapse.shard_triggers, or all tables. Each change of a table plans that view
+-- again, and a search for the best order of its joins would take longer than the query.
 CREATE OR REPLACE FUNCTION synapse.place_guards(p_table oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
 SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
-SET standard_conforming_strings = on
+SET standard_conforming_strings = on SET join_collapse_limit = 2 SET from_collapse_limit = 2
 AS $$
 DECLARE
     v_oid oid;
