@@ -84,9 +84,9 @@ impl Obstacle {
             Obstacle::Code(name) if name == IMPLICIT => "Any statement may use these. Find the one whose function names a sharded \
                 table or has dynamic SQL, and drop it or say in that source: -- synapse: one shard"
                 .to_owned(),
-            Obstacle::Code(_) => "Write its query into the statement. If a function needs only one shard key, \
-                say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]. Only a trigger of a sharded \
-                table can use sharded rows."
+            Obstacle::Code(_) => "Write its query into the statement: one call cannot use the rows of several cells. \
+                If a function needs only one shard key, say so in its source: -- synapse: one shard [by ARGUMENT of the \
+                key's type]. Only a trigger of a sharded table can use sharded rows."
                 .to_owned(),
             Obstacle::Body(_, cause) if cause.starts_with(POLICY) => "Join each of its sharded tables with the row, as in USING \
                 (org IN (SELECT org FROM member WHERE ...)), also in their own policies. Or make them reference tables."
