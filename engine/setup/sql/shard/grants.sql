@@ -27,7 +27,7 @@ GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, 
     synapse.retimed(timestamp, integer), synapse.has_own_time, synapse.times_to_put TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.claim, synapse.take_claims, synapse.search_claims, synapse.await_all_parts,
     synapse.miss_rows, synapse.key_of_policies, synapse.begin_upsert, synapse.is_not_upserted,
-    synapse.note_deleted TO PUBLIC;
+    synapse.note_deleted, synapse.common_commits TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.shard_child, synapse.shard_of_orphans, synapse.miss_parent, synapse.require_use,
     synapse.shard_without_parent, synapse.takes_row, synapse.take_sums, synapse.keep_writers_out,
     synapse.has_departures, synapse.take_departures, synapse.arrive, synapse.has_rows_apart TO PUBLIC;

@@ -6,20 +6,21 @@ CREATE OR REPLACE FUNCTION synapse.await_all_parts() RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT synapse.await_parts(ARRAY(SELECT generate_series(0, 255))) $$;
 
--- A statement's rows are not where its endpoint has expected them. p_since is the xmin of a snapshot that has shown
--- them here after the statement had come. If only commits of this cell have followed, they have deleted the rows, and
--- the statement is right to find none.
+-- It changes with each move and each commit over cells that the caller's snapshot shows, and is never empty.
+CREATE OR REPLACE FUNCTION synapse.common_commits() RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN ARRAY(SELECT cell || digest FROM synapse.digests ORDER BY cell); END $$;
+
+-- A statement's rows are not where its endpoint has expected them. p_since has the common commits of a snapshot that
+-- has shown them here after the statement had come. If only commits of this cell have followed, they have deleted the
+-- rows, and the statement is right to find none.
 CREATE OR REPLACE FUNCTION synapse.miss_rows(p_since text, p_has_others boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF p_since <> '' AND p_has_others IS NOT TRUE AND starts_with(current_setting('transaction_isolation'), 'read ')
-    THEN
-        PERFORM FROM (SELECT xmin FROM synapse.commits UNION ALL SELECT xmin FROM synapse.past_commits) AS noted (xid)
-          WHERE age(xid) <= age(p_since::xid) LIMIT 1;
-        IF NOT FOUND THEN
-            RETURN;
-        END IF;
+    IF p_has_others IS NOT TRUE AND starts_with(current_setting('transaction_isolation'), 'read ')
+       AND p_since = synapse.common_commits() THEN
+        RETURN;
     END IF;
     RAISE SQLSTATE '57P97' USING MESSAGE = 'a row is not in the shard where the endpoint has last seen it',
         HINT = 'The endpoint looks for it again.';

@@ -28,7 +28,7 @@ pub(crate) struct Wanted {
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
     pub(super) rows: Rows,
-    /// The `xmin` of its snapshot.
+    /// The moves and the commits over cells that its snapshot shows.
     pub(super) since: String,
 }
 
@@ -88,8 +88,7 @@ impl Wanted {
 
     pub(super) fn lookup(&self) -> Bound {
         let sql = format!(
-            "SELECT ARRAY(SELECT shard FROM {}), synapse.served(), \
-             pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.xid",
+            "SELECT ARRAY(SELECT shard FROM {}), synapse.served(), synapse.common_commits()",
             self.found
         );
         self.bound(&sql, &[])
