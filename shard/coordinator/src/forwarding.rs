@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 use synapse_shard_relay::settings::literal;
-use synapse_shard_relay::{Keep, Problem, effects};
+use synapse_shard_relay::{Keep, Problem, effects, sequences};
 use synapse_shard_sql::{ForwardedTriggers, Route};
 
 use crate::admission::{ask_admitted, ask_with_word};
@@ -23,7 +23,8 @@ use crate::routing::Isolation;
 
 const END: &str = "SELECT synapse.end_forwarding()";
 const TAKE: &str = "SELECT * FROM synapse.take_events($1)";
-const FIRE: &str = "SELECT synapse.fire_events($1)";
+const FIRE: &str = "SELECT synapse.fire_events($1, $2)";
+const SET_LASTVAL: &str = "SELECT synapse.set_lastval($1)";
 
 /// The forwarded triggers of a transaction's last statement.
 #[derive(Debug, Default)]
@@ -32,6 +33,8 @@ pub(crate) struct Forwarding {
     due: BTreeSet<CellName>,
     /// What their code may leave on the connection to `main`.
     leaves: Vec<SessionEffect>,
+    /// Whether they or their statement may draw from a sequence.
+    may_draw: bool,
     /// Whether the transaction had locked rows before that statement.
     had_locked: bool,
 }
@@ -43,6 +46,7 @@ impl Forwarding {
         // `currval` stays in the row's cell.
         let leaves = verdict.session_effects.iter().filter(|it| **it != SessionEffect::Draws);
         (self.leaves, self.had_locked) = (leaves.cloned().collect(), has_locked);
+        self.may_draw = verdict.session_effects.contains(&SessionEffect::Draws);
         let [labels, settings] = [&triggers.labels, &triggers.settings]
             .map(|words| literal(Vec::from_iter(words.iter().map(String::as_str)).join(" ").as_bytes()));
         Some(format!("SELECT synapse.begin_forwarding({labels}, {settings})"))
@@ -66,6 +70,7 @@ pub(crate) fn is_impossible(route: &Route, verdict: &Verdict) -> bool {
 
 /// Brings the events of the last statement to `main`, batch by batch. The transaction is parked.
 pub(crate) async fn fire(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    let (cells, mut drawn) = (branches.distributed().forwarding.due.clone(), None);
     while let Some(cell) = branches.distributed().forwarding.due.pop_first() {
         branches.put(cell, &kept(END, &[]))?;
         let mut row = (branches.answer(cell, Keep::Values).await?.rows.pop()).ok_or(Failure::Lost)?;
@@ -74,10 +79,28 @@ pub(crate) async fn fire(branches: &mut Branches<'_, impl Cells>) -> Result<(), 
             join_main(branches).await?;
             row = ask_with_word(branches, cell, TAKE).await?;
             let batch = row.first().and_then(Option::as_deref).ok_or(Failure::Lost)?;
-            ask_admitted(branches, CellName::MAIN, FIRE, &[batch]).await?;
+            let tells_draw = if draws_apart(branches)? { "t" } else { "f" };
+            let mut fired = ask_admitted(branches, CellName::MAIN, FIRE, &[batch, tells_draw]).await?;
+            drawn = fired.pop().flatten().or(drawn);
         }
     }
+    let Some(drawn) = drawn else { return Ok(()) };
+    for cell in cells {
+        branches.put(cell, &kept(SET_LASTVAL, &[drawn.as_bytes()]))?;
+        branches.answer(cell, Keep::Values).await?;
+    }
     Ok(())
+}
+
+/// Whether the triggers may draw in `main`, while the client's `lastval` is in another cell. The connection's last values are then
+/// no client's: the one that has drawn there before must not find them.
+fn draws_apart(branches: &mut Branches<'_, impl Cells>) -> Result<bool, Failure> {
+    let mut turn = branches.turn_in(CellName::MAIN)?;
+    let is_apart = turn.distributed().forwarding.may_draw && !sequences::has_last_draw(&turn.binding);
+    if is_apart {
+        sequences::disown(&mut turn.binding);
+    }
+    Ok(is_apart)
 }
 
 async fn join_main(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {

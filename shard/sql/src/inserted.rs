@@ -5,7 +5,7 @@ use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 
 use crate::keys::Values;
 use crate::tree::{bare_name, inserted_position, is_star};
-use crate::{Key, Origin, Sharded, Tables};
+use crate::{Key, KeyType, Origin, Sharded, Tables};
 
 /// The place of the shard key among the columns of an `INSERT`. A child has its foreign key there.
 pub(crate) fn key_position(insert: &InsertStmt, table: &Sharded, tables: &Tables) -> Option<usize> {
@@ -23,17 +23,27 @@ pub(crate) fn inserted_keys(
     tables: &Tables,
     values: &Values<'_>,
 ) -> Option<Vec<Key>> {
-    let (Node::SelectStmt(rows), position) = (insert.select_stmt(), key_position(insert, table, tables)?) else {
-        return None;
-    };
-    let key = |value: Option<Node<'_>>| values.key(value?, table.key_type, Origin::Inserted);
-    let keys: Vec<Key> = match (unnested(rows, position), listed(rows, position)) {
-        (Some(array), _) => values.array(array, table.key_type),
-        (None, Some(list)) => column(list.rows, list.position).into_iter().map(key).collect(),
-        (None, None) => column(rows, position).into_iter().map(key).collect(),
-    }?;
+    let keys = plain_values(insert, key_position(insert, table, tables)?, table.key_type, values)?;
     let is_nullable = tables.loose_key(insert.relation()?).is_some_and(|key| key.is_nullable);
     Some(keys.into_iter().map(|key| key.or_null(is_nullable)).collect())
+}
+
+/// The same for any column.
+pub(crate) fn plain_values(
+    insert: &InsertStmt,
+    position: usize,
+    of_type: KeyType,
+    values: &Values<'_>,
+) -> Option<Vec<Key>> {
+    let Node::SelectStmt(rows) = insert.select_stmt() else {
+        return None;
+    };
+    let key = |value: Option<Node<'_>>| values.key(value?, of_type, Origin::Inserted);
+    match (unnested(rows, position), listed(rows, position)) {
+        (Some(array), _) => values.array(array, of_type),
+        (None, Some(list)) => column(list.rows, list.position).into_iter().map(key).collect(),
+        (None, None) => column(rows, position).into_iter().map(key).collect(),
+    }
 }
 
 /// The expression of one column in each row. `None` where a `*` or a set operation hides it.

@@ -14,11 +14,11 @@ use std::ptr;
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, SelectStmt, WithClause};
 
-use crate::inserted::{inserted_keys, key_position};
+use crate::inserted::{inserted_keys, key_position, plain_values};
 use crate::keys::Values;
 use crate::located::Seeking;
 use crate::tables::Resolved;
-use crate::tree::{children, covers, wants_unmatched_targets, with_clause};
+use crate::tree::{children, covers, inserted_position, wants_unmatched_targets, with_clause};
 use crate::{By, JoinSide, Key, Locator, Sharded, Tables, Usage};
 use conditions::{Condition, Side};
 use items::{Item, Scope, Table};
@@ -282,27 +282,47 @@ impl<'a> KeyRestrictions<'a> {
         let Some(Table { relation, sharded, .. }) = level.items.first().and_then(|item| item.table) else {
             return level;
         };
-        let (Node::SelectStmt(rows), Some(_)) = (insert.select_stmt(), key_position(insert, sharded, self.tables))
-        else {
+        let Node::SelectStmt(rows) = insert.select_stmt() else {
             self.inserted.push((relation, false));
             return level;
         };
+        let names_key = key_position(insert, sharded, self.tables).is_some();
         let is_restricted = match inserted_keys(insert, sharded, self.tables, self.values) {
             Some(keys) if sharded.is_child() => self.seek_parents(relation, sharded, keys),
             Some(keys) => {
                 self.keys.extend(keys);
                 true
             }
-            None => false,
+            None => !names_key && self.seek_referred(relation, insert).is_some(),
         };
         if is_restricted {
             self.key_restricted.insert(ptr::from_ref(relation));
             level.items[0].is_key_restricted.set(true);
         } else {
-            let only_adds = rows.values_lists().is_empty() && insert.on_conflict_clause().is_none();
+            let only_adds = names_key && rows.values_lists().is_empty() && insert.on_conflict_clause().is_none();
             self.inserted.push((relation, only_adds));
         }
         level
+    }
+
+    /// A trigger may fill the shard key from a row that the new one refers to. Any foreign key leads to that row's cell.
+    fn seek_referred(&mut self, relation: &RangeVar, insert: &InsertStmt) -> Option<()> {
+        let name = relation
+            .relname()
+            .filter(|name| self.tables.early_code.contains(*name))?;
+        let (Resolved::Sharded(_, Some(schema)), None) = (self.tables.meaning(relation), insert.on_conflict_clause())
+        else {
+            return None;
+        };
+        let mut locators = self.tables.locators.get(name)?.iter().filter(|it| it.schema == *schema);
+        let (locator, keys) = locators.find_map(|locator| {
+            let By::ForeignKey(column, of_type) = &locator.by else {
+                return None;
+            };
+            let keys = plain_values(insert, inserted_position(insert, column, None)?, *of_type, self.values)?;
+            (!keys.is_empty()).then_some((locator, keys))
+        })?;
+        self.seeking.as_mut().map(|seeking| seeking.add(locator, keys, true))
     }
 
     /// Returns whether a server can find the parents of a child's new rows.

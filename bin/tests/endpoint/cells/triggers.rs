@@ -10,7 +10,7 @@ use crate::dumps::run;
 use crate::has;
 
 const SHARD: &str = "SELECT synapse.reference_table('kind');
-    SELECT synapse.shard_table(it, 'org') FROM unnest('{project, task, event, odd, item, loose}'::regclass[]) AS it";
+    SELECT synapse.shard_table(it, 'org') FROM unnest('{project, task, event, odd, item, loose, remark}'::regclass[]) AS it";
 
 #[tokio::test]
 async fn a_trigger_notifies_and_writes_unsharded_tables_for_the_rows_of_any_cell() {
@@ -20,6 +20,7 @@ async fn a_trigger_notifies_and_writes_unsharded_tables_for_the_rows_of_any_cell
     cases!(
         a_listener_hears_of_commits_only(&cluster),
         a_deadlock_through_a_trigger_ends(&cluster),
+        no_other_client_gets_what_a_trigger_has_drawn(&cluster),
         many_rows_come_in_batches(&cluster),
         a_move_neither_loses_nor_makes_an_event(&cluster)
     );
@@ -27,7 +28,7 @@ async fn a_trigger_notifies_and_writes_unsharded_tables_for_the_rows_of_any_cell
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
     let mut client = cluster.client("n1").await;
     client
-        .value("DROP FUNCTION log_it, queue_it, tell, count_it, mixed, revise, revise_any CASCADE")
+        .value("DROP FUNCTION log_it, queue_it, tell, count_it, mixed, revise, revise_any, use_it CASCADE")
         .await;
     let copies = "SELECT count(*) FROM pg_proc WHERE starts_with(proname, 'forwarded_')";
     assert_eq!(client.value(copies).await, "0");
@@ -53,6 +54,17 @@ async fn a_deadlock_through_a_trigger_ends(cluster: &Cluster) {
     let answers = <[_; 2]>::from(join(one.run(&script), other.run(&script)).await);
     let count = |part: &str| answers.iter().filter(|it| it.contains(part)).count();
     assert_eq!(["E40P01", "COMMIT"].map(count), [1, 1], "{answers:?}");
+}
+
+async fn no_other_client_gets_what_a_trigger_has_drawn(cluster: &Cluster) {
+    let (mut one, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    let own = one.value("INSERT INTO job DEFAULT VALUES RETURNING id").await;
+    other.value("UPDATE task SET span = span WHERE org = 3").await;
+    let answer = one.query("SELECT lastval()").await;
+    assert!(
+        answer.contains("E55000") || answer.contains(&format!("({own})")),
+        "{answer}"
+    );
 }
 
 async fn many_rows_come_in_batches(cluster: &Cluster) {

@@ -70,7 +70,8 @@ CREATE TRIGGER mixed AFTER DELETE ON odd FOR EACH ROW EXECUTE FUNCTION mixed();
 
 CREATE TABLE kind (id int PRIMARY KEY);
 CREATE TABLE usage (kind int PRIMARY KEY REFERENCES kind ON DELETE CASCADE);
-CREATE TABLE item (sku text PRIMARY KEY, org int NOT NULL, kind int REFERENCES kind ON DELETE CASCADE, price bigint);
+CREATE TABLE item (sku text PRIMARY KEY, org int NOT NULL, kind int REFERENCES kind ON DELETE CASCADE ON UPDATE CASCADE,
+                   price bigint);
 CREATE FUNCTION price_it() RETURNS trigger LANGUAGE plpgsql
 AS 'BEGIN NEW.price := (SELECT max(id) FROM project WHERE org = NEW.org); RETURN NEW; END';
 CREATE FUNCTION revise() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE job SET revision = 7; RETURN NULL; END';
@@ -83,4 +84,9 @@ CREATE TRIGGER priced BEFORE INSERT ON item FOR EACH ROW EXECUTE FUNCTION price_
 CREATE TRIGGER revised AFTER DELETE ON item FOR EACH ROW EXECUTE FUNCTION revise();
 CREATE TABLE loose (org int PRIMARY KEY);
 CREATE TRIGGER revised AFTER INSERT ON loose FOR EACH ROW EXECUTE FUNCTION revise_any('job');
-GRANT ALL ON project, task, task_id_seq, job TO clerk
+
+CREATE TABLE remark (id serial PRIMARY KEY, org int NOT NULL, project int REFERENCES project ON DELETE CASCADE);
+CREATE FUNCTION fill_org() RETURNS trigger LANGUAGE plpgsql
+AS 'BEGIN SELECT org INTO NEW.org FROM project WHERE id = NEW.project; RETURN NEW; END';
+CREATE TRIGGER filled BEFORE INSERT ON remark FOR EACH ROW EXECUTE FUNCTION fill_org();
+GRANT ALL ON project, remark, task, task_id_seq, job TO clerk

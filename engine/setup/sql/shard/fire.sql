@@ -126,16 +126,35 @@ BEGIN
     END LOOP;
 END $$;
 
--- What the endpoint calls.
-CREATE OR REPLACE FUNCTION synapse.fire_events(p_batch text) RETURNS void
+-- lastval() is the session's own last value of the sequence that it has drawn from last. So sessions can share this
+-- one, which keeps no number of theirs.
+CREATE SEQUENCE IF NOT EXISTS synapse.last_value MINVALUE -9223372036854775808 START 0 CYCLE;
+
+CREATE OR REPLACE FUNCTION synapse.set_lastval(p_value bigint) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT nextval('synapse.last_value'), setval('synapse.last_value', p_value), setval('synapse.last_value', 0, false)
+$$;
+
+-- What the endpoint calls. With p_tells_draw it returns the last number that the triggers have drawn, if any, and the
+-- session loses its own lastval().
+CREATE OR REPLACE FUNCTION synapse.fire_events(p_batch text, p_tells_draw boolean) RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    e record;
+    v_none bigint := -9223372036854775808;
+    e      record;
 BEGIN
+    PERFORM synapse.set_lastval(v_none) WHERE p_tells_draw;
     FOR e IN SELECT * FROM synapse.accept_events(p_batch) LOOP
         EXECUTE e.call USING e.event, e.signature;
     END LOOP;
+    BEGIN
+        RETURN CASE WHEN p_tells_draw THEN nullif(lastval(), v_none) END;
+    EXCEPTION WHEN insufficient_privilege THEN
+        -- A SECURITY DEFINER function has drawn a number that this role may not see.
+        RETURN NULL;
+    END;
 END $$;
 
 -- A foreign key's cascade, or a SECURITY DEFINER function, has written the row as its table's owner.

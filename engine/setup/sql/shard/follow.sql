@@ -252,16 +252,14 @@ BEGIN
     END CASE;
 END $$;
 
--- The transaction's locks on unsharded tables, but for those that a foreign key to p_table takes.
-CREATE OR REPLACE FUNCTION synapse.locks_on_unsharded(p_table regclass) RETURNS TABLE (locked regclass, lock text)
+-- How often this session has read or filled each unsharded table.
+CREATE OR REPLACE FUNCTION synapse.uses_of_unsharded() RETURNS jsonb
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT u.relation, concat(l.relation, mode) FROM pg_locks l JOIN synapse.unsharded u ON u.relation = l.relation
-     WHERE pid = pg_backend_pid()
-       AND NOT EXISTS (SELECT FROM pg_constraint
-                        WHERE conrelid = l.relation AND confrelid IN (p_table, pg_partition_root(p_table))
-                          AND (mode = 'RowShareLock'
-                               OR mode = 'RowExclusiveLock' AND concat(confdeltype, confupdtype) ~ '[cnd]'))
+    SELECT jsonb_object_agg(relation, pg_stat_get_xact_numscans(relation) + pg_stat_get_xact_tuples_inserted(relation)
+                                      + (SELECT coalesce(sum(pg_stat_get_xact_numscans(indexrelid)), 0) FROM pg_index
+                                          WHERE indrelid = relation))
+      FROM synapse.unsharded
 $$;
 
 -- A cascade fires the triggers of sharded rows, and nobody forwards these. They would find unsharded tables empty.
@@ -270,11 +268,11 @@ RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_before text[] := ARRAY(SELECT lock FROM synapse.locks_on_unsharded(p_table));
-    v_used   regclass;
+    v_before jsonb := synapse.uses_of_unsharded();
+    v_used   text;
 BEGIN
     PERFORM synapse.follow_rows(p_kind, p_table, p_old, p_new);
-    SELECT locked INTO v_used FROM synapse.locks_on_unsharded(p_table) WHERE lock <> ALL (v_before);
+    SELECT key INTO v_used FROM jsonb_each(synapse.uses_of_unsharded()) WHERE value <> v_before -> key;
     IF FOUND THEN
         RAISE feature_not_supported USING
             MESSAGE = format('a cascade from the reference table %s fires a trigger that uses the unsharded table %s',
