@@ -106,7 +106,12 @@ async fn new_members_forward_and_fire(cluster: &mut Cluster) {
             )
             .await;
         cluster.until_mode("replicate").await;
-        has(&cluster.ctl(old, &["writer", "move", "--to", new]).await, "exit 0");
+        // A node has that mode before its join has ended, and is refused until then.
+        let moved = async || {
+            let said = cluster.ctl(old, &["writer", "move", "--to", new]).await;
+            (!said.contains(&format!("{new} cannot write"))).then_some(said)
+        };
+        has(&cluster.until("the new node can write", moved).await, "exit 0");
     }
     let script = "Q DELETE FROM audit|Q INSERT INTO task (org) VALUES (3)|Q SELECT what FROM audit";
     has(&cluster.client("n1").await.run(script).await, "(3) SELECT 1");
