@@ -214,9 +214,10 @@ async fn saturate(
     Ok(())
 }
 
-/// Debian puts it where only root looks.
+/// Debian puts it where only root looks. Like our daemon it gets a session of its own, and so as much processor time.
 fn pgbouncer() -> Command {
-    let mut command = Command::new("pgbouncer");
+    let mut command = Command::new("setsid");
+    command.args(["--wait", "pgbouncer"]);
     command.env("PATH", std::env::var("PATH").unwrap_or_default() + ":/usr/sbin");
     command
 }

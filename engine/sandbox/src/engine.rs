@@ -67,7 +67,7 @@ pub(crate) struct Engine<'a> {
 impl Engine<'_> {
     /// Starts the daemon.
     pub(crate) fn start(&self) -> Result<ProcessId> {
-        process::start(&mut self.command(), self.log, self.owner)
+        process::start(&self.command(), self.log, self.owner)
     }
 
     /// The script that an administrator runs, so that the daemon's role can do the rest.

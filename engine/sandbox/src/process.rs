@@ -87,15 +87,22 @@ pub(crate) fn command(program: &Path, owner: &Owner) -> Command {
     command
 }
 
-/// Starts the program in its own process group, and appends its output to `log`, which `owner` gets. It goes on running
+/// Starts the program in its own session, and appends its output to `log`, which `owner` gets. It goes on running
 /// when this process ends.
-pub(crate) fn start(command: &mut Command, log: &Path, owner: &Owner) -> Result<ProcessId> {
+///
+/// Linux may divide processor time among sessions, and each backend of PostgreSQL has its own. In the caller's session all
+/// daemons together would get as much as one backend, and would lose their leases under load.
+pub(crate) fn start(command: &Command, log: &Path, owner: &Owner) -> Result<ProcessId> {
     let open = OpenOptions::new().create(true).append(true).mode(0o644).open(log);
     let output = open.map_err(Error::io("open", log))?;
     owner.give(log)?;
     let errors = output.try_clone().map_err(Error::io("open", log))?;
-    let child = command.stdout(output).stderr(errors).process_group(0).spawn();
-    let child = child.map_err(Error::io("run", program(command)))?;
+    // It leads no process group, so `setsid` does not fork.
+    let (mut apart, wanted) = (self::command(Path::new("setsid"), owner), command.as_std());
+    apart.arg(wanted.get_program()).args(wanted.get_args());
+    apart.envs(wanted.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let child = apart.stdout(output).stderr(errors).spawn();
+    let child = child.map_err(Error::io("run", program(&apart)))?;
     // The handle is dropped. If the child ends while this process lives, the runtime reaps it; afterwards init does.
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
     pid.and_then(ProcessId::of)

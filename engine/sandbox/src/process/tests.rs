@@ -70,17 +70,17 @@ async fn a_program_that_fails_is_shown_with_its_output() {
 }
 
 #[tokio::test]
-async fn a_started_program_has_its_own_process_group_and_writes_to_its_log() {
+async fn a_started_program_has_its_own_session_and_writes_to_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
-    let id = start(&mut shell("echo started; exec sleep 600"), &log, &Owner::Caller).unwrap();
+    let id = start(&shell("echo started; exec sleep 600"), &log, &Owner::Caller).unwrap();
     wait_for_end("the start", Duration::from_secs(10), || {
         fs::read_to_string(&log).is_ok_and(|text| text == "started\n")
     })
     .await
     .unwrap();
-    let group = rustix::process::getpgid(Pid::from_raw(id.pid)).unwrap();
-    assert_eq!(group.as_raw_nonzero().get(), id.pid);
+    let session = rustix::process::getsid(Pid::from_raw(id.pid)).unwrap();
+    assert_eq!(session.as_raw_nonzero().get(), id.pid);
     assert!(id.signal(Signal::KILL).unwrap());
     id.wait_ended("sh", Duration::from_secs(10)).await.unwrap();
 }
