@@ -84,7 +84,6 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     let paths = Paths::of(&Logs::of(&stage), mover.met_parts.get());
     let mut violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
     if violations == 0 && settings.cells > 1 {
-        crate::faketime::remove_leftovers();
         violations = show("restore points", &points::check(&mut stage).await);
     }
     if violations > 0 {

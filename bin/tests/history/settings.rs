@@ -32,7 +32,6 @@ impl Settings {
         let faults = match variable::<String>("FAULTS").as_deref() {
             None => all
                 .filter(|fault| *fault != Fault::FullDisk || disks::are_allowed())
-                .filter(|fault| *fault != Fault::Clock || sets_clocks())
                 .collect(),
             Some("all") => all.collect(),
             Some("none") => Vec::new(),
@@ -123,9 +122,4 @@ fn fault(name: &str) -> Fault {
             )
         })
         .1
-}
-
-/// `make test` installs no libfaketime, and does without it. Any other run fails if it is missing.
-fn sets_clocks() -> bool {
-    std::env::var_os("SYNAPSE_OWN_SERVER").is_none() || std::path::Path::new(crate::faketime::LIBRARY).exists()
 }

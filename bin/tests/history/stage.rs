@@ -1,6 +1,5 @@
 //! The cluster of one round. It has the default settings but for the quorum.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -171,27 +170,15 @@ impl Stage {
     }
 }
 
-/// libfaketime slows all programs down, so they run under it only if clocks are to jump.
-fn clock_library(settings: &Settings) -> Option<PathBuf> {
-    let has_clocks = settings.faults.contains(&Fault::Clock);
-    has_clocks.then(|| fs::canonicalize(faketime::LIBRARY).expect("run .ci/prerequisites test"))
-}
-
 fn server(settings: &Settings, dir: &Path, node: &str) -> PathBuf {
-    let bin = Server::Major(settings.major).bin();
-    match clock_library(settings) {
-        // A backend hangs for ever if a timer's signal comes while libfaketime opens its file.
-        Some(library) => faketime::faked_server(dir, &library, node, bin, "FAKETIME_CACHE_DURATION=2"),
-        None => bin,
-    }
+    faketime::faked_server(dir, node, Server::Major(settings.major).bin())
 }
 
 fn programs(settings: &Settings, dir: &Path) -> Programs {
     let nodes = (1..=settings.nodes).map(|n| format!("n{n}"));
-    let faked = clock_library(settings).map(|library| faketime::faked_synapsed(dir, &library));
     Programs {
         servers: nodes.map(|node| (node.clone(), server(settings, dir, &node))).collect(),
-        synapsed: faked.unwrap_or_else(|| env!("CARGO_BIN_EXE_synapsed").into()),
+        synapsed: faketime::faked_synapsed(dir),
         schema_changes: None,
         endpoint: Some(format!("quorum = '{}'", settings.quorum)),
     }

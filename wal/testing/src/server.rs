@@ -136,21 +136,14 @@ impl Server {
         self.start_by(&mut self.program("pg_ctl"));
     }
 
-    /// Starts it again with a clock that is ahead by this much, like `+1h`.
-    pub fn again_ahead(&self, by: &str) {
-        let library = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.servers/libfaketime.so.1");
-        let library = library
-            .canonicalize()
-            .expect("`.ci/prerequisites test` installs libfaketime");
+    /// Starts it again with a clock that is so many seconds ahead.
+    pub fn again_ahead(&self, seconds: i32) {
+        let clock = crate::Clock(self.path().join("clock"));
+        clock.create();
+        clock.set(seconds);
         // The program that changes the user must not load the library.
         let mut start = self.as_owner("env");
-        start.arg(format!("LD_PRELOAD={}", library.display()));
-        start.arg(format!("FAKETIME={by}"));
-        start.args([
-            "FAKETIME_DONT_FAKE_MONOTONIC=1",
-            "NO_FAKE_STAT=1",
-            "FAKETIME_DISABLE_SHM=1",
-        ]);
+        start.args(clock.environment());
         self.start_by(start.arg(self.bin.join("pg_ctl")));
     }
 

@@ -132,7 +132,7 @@ async fn commits_that_a_clock_has_put_behind_the_target_are_named() {
     source.server.psql("CREATE TABLE t (v text)");
     source.back_up().await;
     source.server.stop("fast");
-    source.server.again_ahead("+1h");
+    source.server.again_ahead(3600);
     source.server.psql("INSERT INTO t VALUES ('ahead')");
     source.server.stop("fast");
     source.server.again();
@@ -155,7 +155,7 @@ async fn commits_that_a_clock_has_put_behind_the_target_are_named() {
 async fn an_old_primary_whose_clock_was_ahead_is_no_second_server() {
     let source = Source::start(Version::V15);
     source.server.stop("fast");
-    source.server.again_ahead("+5s");
+    source.server.again_ahead(5);
     source
         .server
         .psql("CREATE TABLE t (v text); INSERT INTO t VALUES ('a')");
