@@ -136,6 +136,7 @@ async fn hold(host: &impl Host, epoch: u64) {
 /// Returns why it has ended.
 async fn renew<H: Host>(host: &H, epoch: u64, fence: &H::Fence) -> String {
     let (valid, tick, mut renewed) = (host.settings().failover_after, host.settings().tick(), host.now());
+    let mut is_late = false;
     loop {
         let (asked, needed) = (host.now(), half(host.members().count()));
         if let Fitness::Unable(why) = host.fitness() {
@@ -148,9 +149,16 @@ async fn renew<H: Host>(host: &H, epoch: u64, fence: &H::Fence) -> String {
         let enough = |granted: &BTreeMap<NodeId, ()>| granted.len() >= needed.max(2);
         let limit = if needed > 1 { valid / 2 } else { tick };
         let call = Call(Request::Renew { epoch, valid }, limit, Reply::done);
-        if !host.is_silent() && call.to_all(host, enough).await.len() >= needed {
+        let is_silent = host.is_silent();
+        if !is_silent && call.to_all(host, enough).await.len() >= needed {
             fence.hold_until(after(asked, valid * 2 / 3));
-            renewed = asked;
+            (renewed, is_late) = (asked, false);
+        } else if between(renewed, host.now()) > valid / 2 && !std::mem::replace(&mut is_late, true) {
+            let why = match is_silent {
+                true => "its server does not answer",
+                false => "too few members answer",
+            };
+            tracing::info!(epoch, why, "this node cannot renew the writer lease");
         }
         host.sleep(between(host.now(), after(asked, tick))).await;
     }
