@@ -10,11 +10,15 @@ use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::sql;
 use synapse_engine_membership::View;
 use synapse_wal_retry::Failures;
+use tokio::time::Instant;
+use tokio_postgres::Client;
 
 use crate::daemon::Daemon;
 
 /// How soon a change is seen in SQL.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// On an overloaded machine members are suspected again and again. A new session for each time would add to that load.
+const KEPT_FOR: Duration = Duration::from_secs(5);
 
 /// Rows that are as they should be are not touched.
 const WRITE: &str = "
@@ -36,18 +40,20 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
 }
 
 async fn keep(daemon: &Daemon) {
-    let mut written = None;
+    let (mut written, mut kept) = (None, None);
     let mut failures = Failures::to("write the members into synapse.members").if_lasting();
     loop {
-        let view = daemon.membership.view();
-        if written.as_ref() != Some(&view) && failures.note(write(daemon, &view).await).is_some() {
-            written = Some(view);
+        let members = rows(&daemon.membership.view());
+        if written.as_ref() != Some(&members) && failures.note(write(daemon, &members, &mut kept).await).is_some() {
+            written = Some(members);
         }
+        kept.take_if(|(_, used)| used.elapsed() > KEPT_FOR);
         next_tick(POLL_INTERVAL).await;
     }
 }
 
-async fn write(daemon: &Daemon, view: &View) -> Result<(), Error> {
+/// As JSON. The members of other cells are not among them.
+fn rows(view: &View) -> String {
     let members = view.members.iter().map(|member| {
         json!({
             "node": member.node,
@@ -62,12 +68,19 @@ async fn write(daemon: &Daemon, view: &View) -> Result<(), Error> {
     let left = view.left.iter().map(|(node, incarnation)| {
         json!({ "node": node, "incarnation": incarnation, "state": "left", "drained": false, "leads": false })
     });
-    let members = serde_json::Value::from_iter(members.chain(left)).to_string();
-    let client = sql::connect(&daemon.shared, "members").await?;
+    serde_json::Value::from_iter(members.chain(left)).to_string()
+}
+
+async fn write(daemon: &Daemon, members: &str, kept: &mut Option<(Client, Instant)>) -> Result<(), Error> {
+    let client = match kept.take() {
+        Some((client, _)) => client,
+        None => sql::connect(&daemon.shared, "members").await?,
+    };
     // After an upgrade an administrator may run the script of this version later. `status` asks for it.
     while !sql::has_table(&client, "synapse.members").await? {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     client.execute(WRITE, &[&members]).await?;
+    *kept = Some((client, Instant::now()));
     Ok(())
 }
