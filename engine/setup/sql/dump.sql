@@ -83,7 +83,10 @@ CREATE OR REPLACE FUNCTION synapse.on_own_objects() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF tg_tag <> 'DROP OWNED' AND current_query() !~* '\m(drop|grant|revoke)\M[^;]*\msynapse\M'
+    -- The script hides all at its end, and not after each of its grants.
+    IF tg_event = 'ddl_command_end' AND synapse.noted('installs', NULL) IS NOT NULL THEN
+        RETURN;
+    ELSIF tg_tag <> 'DROP OWNED' AND current_query() !~* '\m(drop|grant|revoke)\M[^;]*\msynapse\M'
        AND synapse.noted('replaying', '') NOT IN ('GRANT', 'REVOKE', 'DROP OWNED') THEN
         RETURN;
     ELSIF tg_event = 'ddl_command_end' THEN
@@ -111,4 +114,5 @@ BEGIN
             ALTER EVENT TRIGGER %1$s ENABLE ALWAYS $sql$, t.name, t.event, t.more);
     END LOOP;
     PERFORM synapse.hide_from_dumps();
+    SET LOCAL synapse.ddl_installs = '';
 END $$;

@@ -3,6 +3,7 @@
 --
 -- The script runs beside applications, so it locks nothing that is up to date.
 -- ALTER TABLE and CREATE INDEX lock before they look.
+SET LOCAL synapse.ddl_installs = 'on';
 CREATE SCHEMA IF NOT EXISTS synapse;
 COMMENT ON SCHEMA synapse IS 'SynapseDB: the state of this node; removed by synapsectl node detach';
 

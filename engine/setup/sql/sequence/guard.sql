@@ -174,11 +174,12 @@ $view$); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
-SET session_replication_role = replica SET lock_timeout = '50ms' SET plan_cache_mode = force_generic_plan
+SET lock_timeout = '50ms' SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off
 AS $$
 DECLARE
-    t record;
+    v_role text := synapse.mute_event_triggers();
+    t      record;
 BEGIN
     FOR t IN SELECT DISTINCT * FROM synapse.unguarded WHERE relation = p_table LOOP
         BEGIN
@@ -192,9 +193,10 @@ BEGIN
             UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, t.trigger);
         EXCEPTION WHEN lock_not_available OR deadlock_detected OR duplicate_object THEN
             -- The daemon tries again, and names the table in status meanwhile.
-            RETURN;
+            EXIT;
         END;
     END LOOP;
+    PERFORM set_config('session_replication_role', v_role, true);
 END $$;
 
 -- Only a superuser may disable an internal trigger.
@@ -251,4 +253,16 @@ BEGIN
                                   'EXECUTE FUNCTION synapse.on_all_triggers(); ALTER EVENT TRIGGER %1$s ENABLE ALWAYS',
                                   t.name, t.event);
     END LOOP;
+END $$;
+
+-- Keeps our own statements from the event triggers of others. Returns the session_replication_role to go back to.
+-- Each change of that setting drops all plans of the session, so it stays as it is where there is no such trigger.
+CREATE OR REPLACE FUNCTION synapse.mute_event_triggers() RETURNS text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_role text := current_setting('session_replication_role');
+BEGIN
+    PERFORM set_config('session_replication_role', 'replica', true) FROM pg_event_trigger WHERE evtenabled = 'O';
+    RETURN v_role;
 END $$;

@@ -116,9 +116,10 @@ $$;
 -- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
 CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
-SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
+SET synapse.adopting = 'on' SET plan_cache_mode = force_generic_plan SET jit = off SET enable_nestloop = off
 AS $$
 DECLARE
+    v_role  text := synapse.mute_event_triggers();
     -- No event names a partition that was detached, or the children of a table.
     v_roots oid[] := ARRAY(SELECT coalesce(pg_partition_root(it), it) FROM unnest(p_changed) AS it
                            UNION
@@ -134,18 +135,20 @@ BEGIN
       WHERE relkind = 'r' AND (p_changed IS NULL OR root = ANY (v_roots));
     PERFORM synapse.write_child(k) FROM synapse.all_kinds k WHERE guard IS NOT NULL;
     PERFORM synapse.place_guards(NULL);
+    PERFORM set_config('session_replication_role', v_role, true);
 END $$;
 
--- Gives one table just the triggers of synapse.shard_triggers, or all tables. Each change of a table plans that view
--- again, and a search for the best order of its joins would take longer than the query.
+-- Gives one table just the triggers of synapse.shard_triggers, or all tables. A search for the best order of that
+-- view's joins would take longer than the query.
 CREATE OR REPLACE FUNCTION synapse.place_guards(p_table oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
-SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
+SET synapse.adopting = 'on' SET plan_cache_mode = force_generic_plan SET jit = off SET enable_nestloop = off
 SET standard_conforming_strings = on SET join_collapse_limit = 2 SET from_collapse_limit = 2
 AS $$
 DECLARE
-    v_oid oid;
-    t     record;
+    v_role text := synapse.mute_event_triggers();
+    v_oid  oid;
+    t      record;
 BEGIN
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
                FULL JOIN (SELECT * FROM pg_trigger WHERE tgname ~ '(^|[!~ ])synapse_shard_' AND tgisinternal) g
@@ -183,6 +186,7 @@ BEGIN
     END LOOP;
     PERFORM synapse.tie_to_foreign_keys(), synapse.write_runners(), synapse.tie_to_triggers();
     PERFORM CASE WHEN synapse.is_main() THEN synapse.write_copies() ELSE synapse.extend_conditions(p_table) END;
+    PERFORM set_config('session_replication_role', v_role, true);
 END $$;
 
 -- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's

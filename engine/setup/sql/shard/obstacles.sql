@@ -260,10 +260,11 @@ $$;
 -- The reads run as the table's owner. Like those of a foreign key, they pass its row security.
 CREATE OR REPLACE FUNCTION synapse.check_rows() RETURNS TABLE (why text, hint text)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-SET session_replication_role = replica SET synapse.ddl = 'ignore' SET synapse.adopting = 'on'
+SET synapse.ddl = 'ignore' SET synapse.adopting = 'on'
 AS $$
 DECLARE
-    r record;
+    v_role text := synapse.mute_event_triggers();
+    r      record;
 BEGIN
     FOR r IN SELECT c.*, relforcerowsecurity AND parent <> relation AS is_forced
                FROM synapse.row_checks() c JOIN pg_class ON oid = parent LOOP
@@ -272,6 +273,7 @@ BEGIN
         EXECUTE CASE WHEN r.is_forced THEN format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', r.parent) ELSE '' END;
         RETURN QUERY SELECT said, r.hint FROM synapse.noted('mixed', NULL) AS said WHERE said IS NOT NULL;
     END LOOP;
+    PERFORM set_config('session_replication_role', v_role, true);
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.check_kinds() RETURNS trigger
