@@ -23,8 +23,8 @@ use crate::routing::Isolation;
 
 const END: &str = "SELECT synapse.end_forwarding()";
 const TAKE: &str = "SELECT * FROM synapse.take_events($1)";
-const FIRE: &str = "SELECT synapse.fire_events($1, $2)";
-const SET_LASTVAL: &str = "SELECT synapse.set_lastval($1)";
+const FIRE: &str = "SELECT synapse.fire_events($1, $2), CASE WHEN $2 THEN synapse.newly_drawn() END";
+const FOLLOW_DRAWS: &str = "SELECT synapse.follow_draws($1, NULLIF($2, '')::pg_catalog.int8)";
 
 /// The forwarded triggers of a transaction's last statement.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ pub(crate) fn is_impossible(route: &Route, verdict: &Verdict) -> bool {
 
 /// Brings the events of the last statement to `main`, batch by batch. The transaction is parked.
 pub(crate) async fn fire(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
-    let (cells, mut drawn) = (branches.distributed().forwarding.due.clone(), None);
+    let cells = branches.distributed().forwarding.due.clone();
     while let Some(cell) = branches.distributed().forwarding.due.pop_first() {
         branches.put(cell, &kept(END, &[]))?;
         let mut row = (branches.answer(cell, Keep::Values).await?.rows.pop()).ok_or(Failure::Lost)?;
@@ -80,14 +80,15 @@ pub(crate) async fn fire(branches: &mut Branches<'_, impl Cells>) -> Result<(), 
             row = ask_with_word(branches, cell, TAKE).await?;
             let batch = row.first().and_then(Option::as_deref).ok_or(Failure::Lost)?;
             let tells_draw = if draws_apart(branches)? { "t" } else { "f" };
-            let mut fired = ask_admitted(branches, CellName::MAIN, FIRE, &[batch, tells_draw]).await?;
-            drawn = fired.pop().flatten().or(drawn);
+            let fired = ask_admitted(branches, CellName::MAIN, FIRE, &[batch, tells_draw]).await?;
+            if let [last, Some(sequences)] = &fired[..] {
+                let drawn = [sequences, last.as_deref().unwrap_or_default()].map(str::as_bytes);
+                for &cell in &cells {
+                    branches.put(cell, &kept(FOLLOW_DRAWS, &drawn))?;
+                    branches.answer(cell, Keep::Values).await?;
+                }
+            }
         }
-    }
-    let Some(drawn) = drawn else { return Ok(()) };
-    for cell in cells {
-        branches.put(cell, &kept(SET_LASTVAL, &[drawn.as_bytes()]))?;
-        branches.answer(cell, Keep::Values).await?;
     }
     Ok(())
 }

@@ -305,7 +305,8 @@ impl<'a> KeyRestrictions<'a> {
         level
     }
 
-    /// A trigger may fill the shard key from a row that the new one refers to. Any foreign key leads to that row's cell.
+    /// A trigger may fill the shard key from a row that the new one refers to. Any foreign key leads to that row's cell,
+    /// unless its parameter is NULL.
     fn seek_referred(&mut self, relation: &RangeVar, insert: &InsertStmt) -> Option<()> {
         let name = relation
             .relname()
@@ -314,15 +315,19 @@ impl<'a> KeyRestrictions<'a> {
         else {
             return None;
         };
-        let mut locators = self.tables.locators.get(name)?.iter().filter(|it| it.schema == *schema);
-        let (locator, keys) = locators.find_map(|locator| {
+        let locators = self.tables.locators.get(name)?.iter().filter(|it| it.schema == *schema);
+        let referred = Vec::from_iter(locators.filter_map(|locator| {
             let By::ForeignKey(column, of_type) = &locator.by else {
                 return None;
             };
             let keys = plain_values(insert, inserted_position(insert, column, None)?, *of_type, self.values)?;
             (!keys.is_empty()).then_some((locator, keys))
-        })?;
-        self.seeking.as_mut().map(|seeking| seeking.add(locator, keys, true))
+        }));
+        let seeking = self.seeking.as_mut().filter(|_| !referred.is_empty())?;
+        for (locator, keys) in referred {
+            seeking.add(locator, keys, true);
+        }
+        Some(())
     }
 
     /// Returns whether a server can find the parents of a child's new rows.

@@ -85,7 +85,8 @@ CREATE TRIGGER revised AFTER DELETE ON item FOR EACH ROW EXECUTE FUNCTION revise
 CREATE TABLE loose (org int PRIMARY KEY);
 CREATE TRIGGER revised AFTER INSERT ON loose FOR EACH ROW EXECUTE FUNCTION revise_any('job');
 
-CREATE TABLE remark (id serial PRIMARY KEY, org int NOT NULL, project int REFERENCES project ON DELETE CASCADE);
+CREATE TABLE remark (id serial PRIMARY KEY, org int NOT NULL, answers int REFERENCES remark,
+                     project int REFERENCES project ON DELETE CASCADE);
 CREATE FUNCTION fill_org() RETURNS trigger LANGUAGE plpgsql
 AS 'BEGIN SELECT org INTO NEW.org FROM project WHERE id = NEW.project; RETURN NEW; END';
 CREATE TRIGGER filled BEFORE INSERT ON remark FOR EACH ROW EXECUTE FUNCTION fill_org();

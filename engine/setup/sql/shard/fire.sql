@@ -136,6 +136,42 @@ AS $$
     SELECT nextval('synapse.last_value'), setval('synapse.last_value', p_value), setval('synapse.last_value', 0, false)
 $$;
 
+-- The sequences that this transaction has drawn from since its last call, as an array in hex. Null if there is none.
+CREATE OR REPLACE FUNCTION synapse.newly_drawn() RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_before jsonb := nullif(current_setting(synapse.secret_setting('drawn'), true), '');
+    v_now    jsonb;
+BEGIN
+    SELECT jsonb_strip_nulls(jsonb_object_agg(oid::regclass, synapse.drawn_by_session(oid))) INTO v_now FROM pg_class
+     WHERE oid = ANY (ARRAY(SELECT relation FROM pg_locks WHERE (pid, mode) = (pg_backend_pid(), 'RowExclusiveLock')))
+       AND relkind = 'S' AND relnamespace <> 'synapse'::regnamespace;
+    PERFORM set_config(synapse.secret_setting('drawn'), concat(v_now), true);
+    RETURN encode(convert_to(array_agg(key)::text, getdatabaseencoding()), 'hex')
+      FROM jsonb_each(v_now) WHERE value IS DISTINCT FROM v_before -> key;
+END $$;
+
+-- No client may read it.
+CREATE SEQUENCE IF NOT EXISTS synapse.hidden_value CYCLE;
+
+-- In the row's cell, after triggers have drawn from these sequences in main. Nothing can set one session's currval(),
+-- so one that is outdated has to fail. p_last is null if the role may not see it, and lastval() then fails as it would.
+CREATE OR REPLACE FUNCTION synapse.follow_draws(p_sequences text, p_last bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM unnest(convert_from(decode(p_sequences, 'hex'), getdatabaseencoding())::text[]) AS it
+                WHERE synapse.drawn_by_session(to_regclass(it)) IS NOT NULL) THEN
+        DISCARD SEQUENCES;
+    END IF;
+    IF p_last IS NULL THEN
+        PERFORM nextval('synapse.hidden_value');
+    ELSE
+        PERFORM synapse.set_lastval(p_last);
+    END IF;
+END $$;
+
 -- What the endpoint calls. With p_tells_draw it returns the last number that the triggers have drawn, if any, and the
 -- session loses its own lastval().
 CREATE OR REPLACE FUNCTION synapse.fire_events(p_batch text, p_tells_draw boolean) RETURNS bigint
@@ -145,7 +181,7 @@ DECLARE
     v_none bigint := -9223372036854775808;
     e      record;
 BEGIN
-    PERFORM synapse.set_lastval(v_none) WHERE p_tells_draw;
+    PERFORM synapse.set_lastval(v_none), synapse.newly_drawn() WHERE p_tells_draw;
     FOR e IN SELECT * FROM synapse.accept_events(p_batch) LOOP
         EXECUTE e.call USING e.event, e.signature;
     END LOOP;

@@ -32,7 +32,8 @@ GRANT EXECUTE ON FUNCTION synapse.shard_child, synapse.shard_of_orphans, synapse
     synapse.shard_without_parent, synapse.takes_row, synapse.take_sums, synapse.keep_writers_out,
     synapse.has_departures, synapse.take_departures, synapse.arrive, synapse.has_rows_apart TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.begin_forwarding, synapse.end_forwarding, synapse.take_events, synapse.accept_events,
-    synapse.fire_events, synapse.fire_as_owner, synapse.require_signed, synapse.read_row, synapse.set_lastval TO PUBLIC;
+    synapse.fire_events, synapse.fire_as_owner, synapse.require_signed, synapse.read_row, synapse.set_lastval,
+    synapse.newly_drawn, synapse.follow_draws TO PUBLIC;
 GRANT SELECT ON synapse.last_value TO PUBLIC;
 GRANT INSERT ON synapse.firing TO PUBLIC;
 -- Those of write_copies(). A list of rights would name a wrapper's owner, who may be gone.
