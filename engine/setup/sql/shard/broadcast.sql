@@ -208,6 +208,9 @@ AS $$
 BEGIN
     IF synapse.noted('scans', NULL) IS NULL THEN
         RETURN;
+    ELSIF NOT current_setting('track_counts')::boolean THEN
+        RAISE object_not_in_prerequisite_state USING HINT = 'Set track_counts = on.',
+            MESSAGE = 'the statement may have read a sharded table, and this server does not count scans';
     ELSIF synapse.noted('scans', NULL) <> synapse.count_scans() THEN
         RAISE feature_not_supported USING
             MESSAGE = 'the statement has read a sharded table, and cell main has only some of its rows',

@@ -265,7 +265,7 @@ $$;
 -- A cascade fires the triggers of sharded rows, and nobody forwards these. They would find unsharded tables empty.
 CREATE OR REPLACE FUNCTION synapse.follow_cascade(p_kind text, p_table regclass, p_old text[], p_new text[])
 RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET track_counts = on
 AS $$
 DECLARE
     v_before jsonb := synapse.uses_of_unsharded();
