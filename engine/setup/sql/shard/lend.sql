@@ -86,6 +86,7 @@ DECLARE
     v_count numeric;
     v_skips int8multirange := (SELECT ids FROM synapse.skips WHERE sequence = to_regclass(p_name));
 BEGIN
+    ASSERT pg_current_xact_id_if_assigned() IS NULL, 'a loan may block its reservation';
     SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(p_name) AND writes AND in_main;
     IF NOT FOUND OR NOT synapse.is_shared_by_cells(v_of.sequence) THEN
         RETURN;

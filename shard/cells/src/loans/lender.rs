@@ -1,10 +1,11 @@
 //! The writer of `main` answers the cells that borrow, and recalls their spare numbers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use synapse_engine_identity::CellName;
 use synapse_engine_writer::Lender;
 use synapse_shard_map::{
@@ -25,44 +26,32 @@ const RECALL_MAX: Duration = Duration::from_secs(1);
 /// Otherwise a `setval` would not hold, or a transaction would be ended.
 const URGENT_RECALL_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// One transaction locks so many sequences.
-const SEQUENCES_MAX: usize = 200;
 /// What is lent is on record in the reservation, so these commits need not last.
 const SETTINGS: &str = "SET synchronous_commit = off";
-const LEND: &str = "SELECT after, l.upto FROM unnest($1, $2, $3, $4, $5) WITH ORDINALITY AS w (name, count, held, upto, floor, at), \
-    synapse.lend(name, count, held, w.upto, floor) l ORDER BY at";
+const LEND: &str = "SELECT * FROM synapse.lend($1, $2, $3, $4, $5)";
 
-/// The session that lends. It is kept, because a new one takes longer than ten loans.
+/// Answers the cells in one term.
 #[derive(Debug, Default)]
-pub(crate) struct Desk(Mutex<Option<Client>>);
+pub(crate) struct Desk {
+    /// The session that lends. It is kept, because a new one takes longer than ten loans.
+    session: Mutex<Option<Client>>,
+    /// Held while a cell's spare numbers are replaced. That goes on after the cell has given up waiting.
+    renewals: Mutex<BTreeMap<CellName, Arc<Mutex<()>>>>,
+}
 
 impl Desk {
+    /// The law **no loan blocks its reservation**: each is a transaction of its own. The next may wait for a reservation, which
+    /// needs the row of the one before.
     pub(crate) async fn lend(&self, node: &Node, wants: &[Want<String>]) -> Result<Vec<Option<Block>>, Error> {
-        let mut kept = self.0.lock().await;
+        if wants.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut kept = self.session.lock().await;
         let session = match kept.take().filter(|session| !session.is_closed()) {
             Some(session) => session,
             None => open(node).await?,
         };
-        let mut blocks = Vec::with_capacity(wants.len());
-        for wants in wants.chunks(SEQUENCES_MAX) {
-            let names = Vec::from_iter(wants.iter().map(|want| &want.name));
-            let numbers = |of: fn(&Want<String>) -> Option<i64>| Vec::from_iter(wants.iter().map(of));
-            let rows = session
-                .query_typed(
-                    LEND,
-                    &[
-                        (&names, Type::TEXT_ARRAY),
-                        (&numbers(|want| Some(want.count)), Type::INT8_ARRAY),
-                        (&numbers(|want| Some(want.extension?.after)), Type::INT8_ARRAY),
-                        (&numbers(|want| Some(want.extension?.upto)), Type::INT8_ARRAY),
-                        (&numbers(|want| want.floor), Type::INT8_ARRAY),
-                    ],
-                )
-                .await?;
-            for row in rows {
-                blocks.push(block(&row, 0)?);
-            }
-        }
+        let blocks = try_join_all(wants.iter().map(|want| lend(&session, want))).await?;
         *kept = Some(session);
         Ok(blocks)
     }
@@ -74,6 +63,8 @@ impl Desk {
         cell: CellName,
         had: Vec<(String, Option<SpareId>)>,
     ) -> Result<Vec<Stock<String>>, Error> {
+        let renewal = Arc::clone(self.renewals.lock().await.entry(cell).or_default());
+        let _alone = renewal.try_lock().map_err(|_| Error::SparesMoving)?;
         let (mut names, mut ids): (Vec<_>, Vec<_>) =
             had.into_iter().map(|(name, id)| (name, id.map(|id| id.0))).unzip();
         let (cell, mut answer) = (cell.as_str(), Vec::new());
@@ -108,6 +99,18 @@ impl Desk {
             false => Err(Error::SparesMoving),
         }
     }
+}
+
+async fn lend(session: &Client, want: &Want<String>) -> Result<Option<Block>, Error> {
+    let (held, upto) = want.extension.map(|it| (it.after, it.upto)).unzip();
+    let parameters = [
+        (&want.name as _, Type::TEXT),
+        (&want.count as _, Type::INT8),
+        (&held as _, Type::INT8),
+        (&upto as _, Type::INT8),
+        (&want.floor as _, Type::INT8),
+    ];
+    block(&session.query_typed_one(LEND, &parameters).await?, 0)
 }
 
 async fn open(node: &Node) -> Result<Client, Error> {
@@ -150,8 +153,9 @@ impl Lender for Writers {
                 is_urgent: AtomicBool::new(false),
             };
             make_room(&reserving).await?;
-            let placed = session.query_typed_one("SELECT synapse.place_spares()", &[]).await?;
-            Ok(placed.try_get(0)?)
+            let placed = session.query_typed_one("SELECT synapse.place_spares()", &[]).await;
+            // The driver's own text lacks the server's message.
+            Ok(placed.map_err(Error::from)?.try_get(0)?)
         })
     }
 }

@@ -37,8 +37,8 @@ pub trait Borrowing {
         gone: &[SpareId],
         new: &[(Self::Name, Spare)],
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Takes these numbers, if they are still the first of those spare ones.
-    fn use_spare(&self, id: SpareId, numbers: Block) -> impl Future<Output = Result<bool, Self::Error>>;
+    /// Takes each of these blocks that is still the first of those spare numbers, in one commit. Returns their ids.
+    fn use_spares(&self, blocks: &[(SpareId, Block)]) -> impl Future<Output = Result<Vec<SpareId>, Self::Error>>;
     /// No further number is taken from the spare ones with these ids or sequences, or from any. Returns those that were used.
     fn give_up_spares(
         &self,
@@ -153,10 +153,15 @@ impl<Name: Clone + Ord> Borrower<Name> {
         let unlent = (needs.iter()).filter(|need| !lent.iter().any(|loan| loan.name == need.want.name));
         let given = unlent.filter_map(|need| Some((need.want.name.clone(), need.given?)));
         self.pass(host, given.collect()).await?;
+        let wanted = Vec::from_iter(on_spare.iter().filter_map(|need| need.spare_numbers()));
+        let used = match wanted.is_empty() {
+            true => Vec::new(),
+            false => host.use_spares(&wanted).await?,
+        };
         let (mut spare, mut ended) = (Vec::new(), Vec::new());
         for need in on_spare {
             match need.spare_numbers() {
-                Some((id, numbers)) if host.use_spare(id, numbers).await? => spare.push(Loan {
+                Some((id, numbers)) if used.contains(&id) => spare.push(Loan {
                     is_spare: true,
                     ..need.loan(numbers)
                 }),

@@ -88,7 +88,10 @@ impl Borrowing for Writer {
         commit(self, None, replace).await
     }
 
-    async fn use_spare(&self, id: SpareId, numbers: Block) -> Result<bool, Failure> {
+    async fn use_spares(&self, blocks: &[(SpareId, Block)]) -> Result<Vec<SpareId>, Failure> {
+        let &[(id, numbers)] = blocks else {
+            unreachable!("the world has one sequence")
+        };
         let take = |spare: &mut Option<Spare>| {
             let found = spare
                 .as_mut()
@@ -99,7 +102,7 @@ impl Borrowing for Writer {
         };
         let is_used = commit(self, Some(Mutant::SpareUsedEarly), take).await?;
         self.world.count(Event::SpareUsed, is_used);
-        Ok(is_used)
+        Ok(Vec::from_iter(is_used.then_some(id)))
     }
 
     async fn give_up_spares(&self, which: Option<(&[SpareId], &[()])>) -> Result<Vec<SpareId>, Failure> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Block, Borrowing, Loan, Set, Spare, SpareId, Stock, Want};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
@@ -81,11 +81,24 @@ impl Borrowing for Host<'_> {
         blocks
     }
 
+    /// It takes two reservations and a recall. An answer that comes too late is lost, and the next would be as late. So it waits
+    /// for as long as `main` shows that it is there.
     async fn ask_for_spares(&self, had: Vec<(String, Option<SpareId>)>) -> Result<Vec<Stock<String>>, Error> {
-        let patience = self.patience() + Duration::from_millis(had.len() as u64);
-        (self.borrower.node)
-            .ask_cell(CellName::MAIN, OfWriter::Spares(had), patience)
-            .await
+        let (node, limit) = (
+            &self.borrower.node,
+            PATIENCE.1 + Duration::from_millis(had.len() as u64),
+        );
+        let falls_silent = async {
+            loop {
+                sleep(self.patience() / 4).await;
+                let nothing = OfWriter::Lend(Vec::new());
+                let _: Vec<Option<Block>> = node.ask_cell(CellName::MAIN, nothing, self.patience()).await?;
+            }
+        };
+        tokio::select! {
+            answer = node.ask_cell(CellName::MAIN, OfWriter::Spares(had), limit) => answer,
+            error = falls_silent => error,
+        }
     }
 
     async fn take(&self, loans: &[Loan<String>]) -> Result<Vec<SpareId>, Error> {
@@ -146,11 +159,14 @@ impl Borrowing for Host<'_> {
         self.commit(sql, &parameters).await.map(drop)
     }
 
-    async fn use_spare(&self, id: SpareId, numbers: Block) -> Result<bool, Error> {
-        let parameters = [&id.0, &numbers.after, &numbers.upto].map(|number| (number as _, Type::INT8));
-        let rows = self.commit("SELECT WHERE synapse.use_spare($1, $2, $3)", &parameters);
+    async fn use_spares(&self, blocks: &[(SpareId, Block)]) -> Result<Vec<SpareId>, Error> {
+        let (ids, afters, uptos): (Vec<_>, Vec<_>, Vec<_>) =
+            blocks.iter().map(|(id, it)| (id.0, it.after, it.upto)).collect();
+        let parameters = [&ids, &afters, &uptos].map(|numbers| (numbers as _, Type::INT8_ARRAY));
+        let sql = "SELECT id FROM unnest($1, $2, $3) AS b (id, after, upto) WHERE synapse.use_spare(id, after, upto)";
+        let rows = self.commit(sql, &parameters).await;
         self.borrower.spares_due.notify_one();
-        Ok(!rows.await?.is_empty())
+        rows?.iter().map(|row| Ok(SpareId(row.try_get(0)?))).collect()
     }
 
     async fn give_up_spares(&self, which: Option<(&[SpareId], &[String])>) -> Result<Vec<SpareId>, Error> {
