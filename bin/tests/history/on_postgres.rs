@@ -14,7 +14,14 @@ async fn no_history_under_overlapping_faults_has_a_violation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_in_two_cells_stay_whole_under_moves_and_faults_and_at_each_restore_point() {
     let settings = Settings::from_environment();
-    run(Settings { cells: 2, ..settings }).await;
+    // Six unoptimised nodes get through about 15 transactions a second on two slow cores. Beyond that, no writer keeps its lease.
+    let rate = settings.rate.div_ceil(5);
+    run(Settings {
+        cells: 2,
+        rate,
+        ..settings
+    })
+    .await;
 }
 
 async fn run(settings: Settings) {
