@@ -23,6 +23,9 @@ const UNIQUE_KEYS: &str = "SELECT format('%I of %s', index_name, root::regclass)
     WHERE relation = ANY ($1::text[]::regclass[]) AND (drawn IS NULL OR (root, drawn) NOT IN (\
         SELECT relation, attnum FROM synapse.id_columns WHERE never_repeats \
         UNION ALL SELECT attrelid, attnum FROM pg_attribute WHERE atttypid = 'uuid'::regtype)) ORDER BY 1";
+const SEE_PARTS: &str = "SELECT format('%I of %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid \
+    JOIN synapse.kinds ON (relation::oid, kind) = (tgrelid, 'sharded') WHERE relation = ANY ($1::text[]::regclass[]) \
+    AND NOT tgisinternal AND prosrc ~* '(current_query|statement_timestamp) *[(]' ORDER BY 1";
 const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.
@@ -46,6 +49,9 @@ pub struct Plan {
     /// Their sequences of which each cell gets a range, because they have a cache, cycle or descend.
     #[serde(default)]
     pub ranged_sequences: Vec<String>,
+    /// Their triggers that ask for the text or the time of their statement, and get those of their cell's part.
+    #[serde(default)]
+    pub triggers_that_see_parts: Vec<String>,
     /// The writes and calls that will be refused because of their triggers and functions, once other cells have shards.
     #[serde(default)]
     pub refused_code: Vec<String>,
@@ -74,6 +80,7 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
         suppose(client, &tables).await?;
         let names = Vec::from_iter(tables.iter().filter(|it| !it.by_schema).map(|it| &it.table));
         let triggers = client.query(TRIGGERS, &[&names]).await?;
+        let see_parts = client.query(SEE_PARTS, &[&names]).await?;
         let (mut shared_sequences, mut ranged_sequences) = (Vec::new(), Vec::new());
         for row in client.query(SEQUENCES, &[&names]).await? {
             match row.try_get(1)? {
@@ -98,6 +105,7 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             shared_sequences,
             ranged_sequences,
+            triggers_that_see_parts: see_parts.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             refused_code: Vec::new(),
             sizes: sizes(client).await?,
             done: false,

@@ -130,7 +130,7 @@ fn text(plan: &Plan) -> String {
         });
         let order = plan.shared_sequences.first().map(|name| {
             format!(
-                "note: the ids of two tenants follow time only within a second; for exact order: \
+                "note: the ids of two tenants follow time only within a second, and not the rows of a COPY; for exact order: \
                  COMMENT ON SEQUENCE {name} IS 'synapse: exact order'\n"
             )
         });
@@ -139,7 +139,13 @@ fn text(plan: &Plan) -> String {
                 "note: sequence {name} has a CACHE, cycles or descends, so its numbers will be huge outside of main\n"
             )
         });
-        parts.push(notes.chain(keys).chain(order).chain(ranges).collect());
+        let triggers = plan.triggers_that_see_parts.iter().map(|name| {
+            format!(
+                "note: for a statement over several cells, trigger {name} gets the current_query() and statement_timestamp() \
+                 of its cell's part; use a setting and synapse.now() instead\n"
+            )
+        });
+        parts.push(notes.chain(keys).chain(order).chain(ranges).chain(triggers).collect());
         let refused = plan.refused_code.iter();
         parts.push(
             refused

@@ -56,6 +56,7 @@ async fn three_cells_give_the_ids_and_the_time_of_one_server() {
     cases!(
         many_clients_and_long_statements_get_no_id_twice(&cluster),
         a_sequence_can_ask_for_exact_order(&cluster),
+        a_loan_of_several_sequences_does_not_block_its_own_reservation(&cluster),
         a_call_of_nextval_that_is_not_routed_is_refused(&cluster)
     );
 }
@@ -79,6 +80,21 @@ async fn many_clients_and_long_statements_get_no_id_twice(cluster: &Cluster) {
     assert_eq!(cluster.client("n1").await.value(all).await, "54900 54900 t");
 }
 
+/// A cell asks for all at once, and each outruns what `main` has reserved.
+async fn a_loan_of_several_sequences_does_not_block_its_own_reservation(cluster: &Cluster) {
+    let client = async |(table, org): (&str, u32)| {
+        let mut client = cluster.client("n1").await;
+        for _ in 0..10 {
+            let many = format!("INSERT INTO {table} (org) SELECT {org} FROM generate_series(1, 500)");
+            client.value(&many).await;
+        }
+    };
+    let tables = ["task", "note", "bill"].into_iter();
+    join_all(tables.flat_map(|table| [(table, 1), (table, 2)]).map(client)).await;
+    let log = std::fs::read_to_string(&cluster.node("n1").postgres_log).unwrap();
+    assert!(!log.contains("may block its reservation"), "{log}");
+}
+
 async fn a_sequence_can_ask_for_exact_order(cluster: &Cluster) {
     let (mut client, mut last) = (cluster.client("n1").await, 0);
     client
@@ -92,6 +108,13 @@ async fn a_sequence_can_ask_for_exact_order(cluster: &Cluster) {
         let id: u64 = client.value(&sql).await.parse().unwrap();
         assert!(std::mem::replace(&mut last, id + 2) < id, "{org}: {id}");
     }
+    let rows = r"(org) FROM STDIN|d 1\x0a2\x0a3\x0a1\x0a|c";
+    has(&client.run(&format!("Q COPY note {rows}")).await, "E0A000");
+    let hinted = format!(
+        "Q CREATE TEMP TABLE incoming (org int)|Q COPY incoming {rows}|Q INSERT INTO note (org) TABLE incoming\
+         |Q SELECT org FROM note WHERE id > {last} ORDER BY id"
+    );
+    has(&client.run(&hinted).await, "(1) (2) (3) (1) SELECT 4");
 }
 
 async fn a_call_of_nextval_that_is_not_routed_is_refused(cluster: &Cluster) {

@@ -85,7 +85,9 @@ async fn the_plan_names_every_obstacle_and_the_largest_shard() {
 async fn a_column_alone_gives_each_table_a_kind_and_a_reason() {
     let cluster = start(&[Server::Own]).await;
     let more =
-        "ALTER TABLE items DROP customer_id; ALTER TABLE customers ADD UNIQUE (email); CREATE TABLE news (body text)";
+        "ALTER TABLE items DROP customer_id; ALTER TABLE customers ADD UNIQUE (email); CREATE TABLE news (body text);
+         CREATE FUNCTION say() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE LOG ''%'', current_query(); RETURN NULL; END';
+         CREATE TRIGGER said AFTER DELETE ON orders EXECUTE FUNCTION say()";
     cluster.run("n1", &format!("{SHOP}; {more}")).await;
     has(
         &ctl(&cluster, "table shard --by nobody", 2),
@@ -94,7 +96,10 @@ async fn a_column_alone_gives_each_table_a_kind_and_a_reason() {
     let plan = ctl(&cluster, "table shard --by customer_id", 5);
     let shown = include_str!("../../../../docs/develop/shards.md").lines();
     let table = shown.skip_while(|line| !line.contains("BECAUSE")).take(6);
-    for line in table.map(str::trim).chain(["unique key customers_email_key"]) {
+    for line in table
+        .map(str::trim)
+        .chain(["unique key customers_email_key", "trigger said of public.orders gets"])
+    {
         has(&plan, line);
     }
     ctl(&cluster, "table shard --by customer_id --confirm", 0);

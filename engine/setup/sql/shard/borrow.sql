@@ -136,6 +136,14 @@ AS $$
     INSERT INTO synapse.nameless_spares SELECT id FROM synapse.usable_spares WHERE to_regclass(name) IS NULL;
 $$;
 
+CREATE OR REPLACE FUNCTION synapse.has_exact_order(p_sequence oid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_description WHERE (objoid, classoid, objsubid) = (p_sequence, 'pg_class'::regclass, 0)
+                                                AND description ~ 'synapse: exact order');
+END $$;
+
 -- What the sessions ask for: `Need` of shard/map. A session without a floor has drawn one of its numbers already.
 -- `with_snapshot` is null unless the session with a snapshot asks for this sequence, and says whether it has a floor.
 CREATE OR REPLACE FUNCTION synapse.loan_requests()
@@ -149,10 +157,7 @@ AS $$
 BEGIN
     RETURN QUERY
     SELECT r.sequence::text, seqincrement, p.at, count, drawn, requests.floor, b.after, b.upto,
-           coalesce(until > clock_timestamp(), false),
-           EXISTS (SELECT FROM pg_description
-                    WHERE (objoid, classoid, objsubid) = (seqrelid, 'pg_class'::regclass, 0)
-                      AND description ~ 'synapse: exact order'),
+           coalesce(until > clock_timestamp(), false), synapse.has_exact_order(seqrelid),
            s.id, s.after, s.upto, s.is_used, of_main, given, with_snapshot, clock_timestamp()::text
       FROM (SELECT sequence, sum(greatest(count, 0)) AS count, count(*) FILTER (WHERE floor IS NULL) AS drawn,
                    max(floor) FILTER (WHERE count >= 0) AS floor, max(floor) FILTER (WHERE count < 0) AS given,

@@ -137,6 +137,7 @@ BEGIN
        AND CASE after WHEN v_note[2] THEN v_drawn <= upto
                       ELSE coalesce(pg_sequence_last_value(p_sequence), after) < upto END;
     IF NOT FOUND THEN
+        PERFORM synapse.refuse_divided_copy(p_sequence) WHERE synapse.has_exact_order(p_sequence);
         b := synapse.await_loan(p_sequence, least(v_note[5], 1000000)::integer, NULL);
         -- A long statement asks for more each time.
         v_note[5] := least(4 * v_note[5], 1000000);
@@ -149,6 +150,19 @@ BEGIN
     v_drawn := CASE WHEN v_keeps THEN v_drawn END;
     PERFORM synapse.note_loan(p_sequence, ARRAY[b.upto, b.after, v_drawn, v_drawn, v_note[5], v_note[6]]);
     RETURN v_keeps;
+END $$;
+
+-- The cells read the rows of such a COPY side by side, so its ids cannot follow them. Its WHERE shows it.
+CREATE OR REPLACE FUNCTION synapse.refuse_divided_copy(p_sequence oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_query() ~* $pattern$\mcopy\M[^']*\mstdin\M.*synapse\.(shard_of|takes_row)\($pattern$ THEN
+        RAISE feature_not_supported USING
+            MESSAGE = format('a COPY into several cells cannot keep the exact order of sequence %s',
+                             p_sequence::regclass),
+            HINT = 'Put the ids into its data. Or copy into a temporary table, and INSERT ... SELECT from that.';
+    END IF;
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.refuse_own_draw(p_sequence oid) RETURNS void
