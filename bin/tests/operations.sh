@@ -63,6 +63,7 @@ on 1 'synapsectl backup take'
 says 'can be restored' on 1 'synapsectl backup status'
 says main on 1 'synapsectl cell list'
 on 1 'synapsectl cell settle'
+on 1 'synapsectl cell waits'
 says 'has one cell' on 1 'synapsectl cell verify'
 [ -z "$(on 1 'SELECT synapse.preset_leaks()')" ]
 says 'cell' on 1 'synapsectl backup point'
