@@ -54,8 +54,7 @@ impl<'h, H: Host> Mover<'h, H> {
         self.forward(&shard_move, &mut stream).await?;
         host.ask(target, Request::Verify(id, digest)).await?;
 
-        for attempt in 0..PAUSES_MAX {
-            let limit = DRAIN_FIRST * 2_u32.pow(attempt / PAUSES_ALIKE);
+        for limit in drain_limits() {
             self.catch_up(&shard_move, &mut stream).await?;
             now = step(host, &now, Some(Stage::Closed)).await?;
             if host.drain(now.version, shards, limit).await? {
@@ -122,5 +121,20 @@ impl<'h, H: Host> Mover<'h, H> {
         self.host.await_readers().await?;
         while self.host.delete(now.version, now.holds() - now.serves).await? {}
         step(self.host, now, None).await.map(drop)
+    }
+}
+
+/// How long each pause of a move may wait.
+fn drain_limits() -> impl Iterator<Item = Duration> {
+    (0..PAUSES_MAX).map(|attempt| DRAIN_FIRST * 2_u32.pow(attempt / PAUSES_ALIKE))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn pauses_begin_short_and_grow_to_two_seconds() {
+        let mut limits = Vec::from_iter(super::drain_limits().map(|limit| limit.as_millis()));
+        limits.dedup();
+        assert_eq!(limits, [250, 500, 1000, 2000]);
     }
 }
