@@ -27,7 +27,6 @@ async fn scripts_migrations_queues_and_writing_with_are_as_on_one_server() {
     cases!(
         a_queue_locks_only_the_rows_that_it_gives(&cluster),
         each_job_runs_once_while_shards_move(&cluster),
-        a_shard_moves_beside_long_transactions_that_overlap(&cluster),
         dynamic_sql_is_refused_where_scans_are_not_counted(&cluster)
     );
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
@@ -87,31 +86,17 @@ async fn a_queue_locks_only_the_rows_that_it_gives(cluster: &Cluster) {
     }
 }
 
-/// One of them has always just begun, so no pause of 250 ms sees them all end.
-async fn a_shard_moves_beside_long_transactions_that_overlap(cluster: &Cluster) {
-    let has_moved = Cell::new(false);
-    let write = async |number: u32| {
-        let mut client = cluster.client("n1").await;
-        client.value(&format!("INSERT INTO job VALUES (-{number}, 1)")).await;
-        let long = format!("UPDATE job SET runs = 0 WHERE org = 1 AND id = -{number} RETURNING pg_sleep(0.4{number})");
-        while !has_moved.get() {
-            client.value(&long).await;
-        }
-    };
-    let moves = async {
-        super::ids::move_org(cluster, 1, "b").await;
-        has_moved.set(true);
-    };
-    tokio::join!(join_all((1..=9).map(write)), moves);
-}
-
 /// Only the server's counters show what dynamic SQL has read.
 async fn dynamic_sql_is_refused_where_scans_are_not_counted(cluster: &Cluster) {
     cluster
         .sql_alone("n1", "GRANT SET ON PARAMETER track_counts TO app")
         .await;
     let script = "Q SET track_counts = off|Q DO $$ BEGIN EXECUTE 'TABLE job'; END $$";
-    has(&cluster.client("n1").await.run(script).await, "E55000");
+    let mut client = cluster.client("n1").await;
+    has(&client.run(script).await, "E0A000");
+    client
+        .value("COMMENT ON TABLE job IS 'A schema change needs no counters of the session'")
+        .await;
 }
 
 async fn each_job_runs_once_while_shards_move(cluster: &Cluster) {

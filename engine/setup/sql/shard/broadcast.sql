@@ -226,6 +226,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM pg_advisory_xact_lock({lock broadcast}) WHERE p_lock AND synapse.other_cells() <> '{}';
+    PERFORM set_config('track_counts', 'on', true) WHERE NOT current_setting('track_counts')::boolean;
     PERFORM synapse.note('broadcasts', 'on'),
             synapse.note('scans', CASE WHEN bit_count(serves) < 256 THEN synapse.count_scans() END)
        FROM synapse.present_placement;
