@@ -101,7 +101,10 @@ sim: ## Seeded simulation (SEEDS=n FROM=s, FLAGS=… as a replay line says); exi
 sim-mutants: ## Show that the simulation finds faults that are put in on purpose (SEEDS=n of each world)
 	@cargo run --quiet --profile sim -p synapse-engine-sim --features mutants --bin sim -- --mutant all --seeds $(SEEDS)
 
-upgrade: $(RELEASES:%=$(RELEASED)/%/synapsed) ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
+.PHONY: released
+released: $(RELEASES:%=$(RELEASED)/%/synapsed)
+
+upgrade: released ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
 	@.ci/prerequisites test
 	@cargo nextest run --workspace --test upgrade --test-threads 1 $(RELEASES:%=of_%)
 

@@ -57,8 +57,7 @@ def everything(run: Run, tests: list[Test]) -> None:
     choice.changed([], choice.parse_areas(AREAS.read_text()), tests, {})
     commit = head()
     is_committed = set(paths_changed_since(commit) or []) <= {str(TIMES)}
-    # The targets download and install the most, so a machine that lacks something says so before an hour of tests.
-    for batch in reversed(batches(tests)):
+    for batch in batches(tests):
         run.once(batch)
     if not run.failed and not is_committed:
         print(f"{TIMES} stays as it is, because the tests have run with changes that were not committed")
