@@ -21,6 +21,7 @@ use crate::dispatcher::Turn;
 use crate::distributed::Distributed;
 use crate::others::{Stop, kept};
 use crate::port::{Cells, Connection, Node, YIELDED};
+use crate::split::copy::{Copying, spool};
 use crate::split::parents;
 use crate::{admission, broadcast, departures, forwarding};
 
@@ -44,6 +45,8 @@ pub(crate) struct Claiming {
     on_conflict: OnConflict,
     /// Whether the statement is a load into a child.
     offers_rows: bool,
+    /// A `COPY` that only `main` has run yet.
+    pub(crate) spooled: Option<Box<Copying>>,
 }
 
 /// What becomes of an `INSERT` whose value another cell has.
@@ -83,6 +86,7 @@ impl Claiming {
     /// A statement has failed, or the client has rolled back to a savepoint.
     pub(crate) fn undone(&mut self) {
         self.due.clone_from(&self.of_texts);
+        self.spooled = None;
     }
 }
 
@@ -91,9 +95,10 @@ fn wanted(turn: &mut Turn<'_>, cell: CellName, verdict: &Verdict) -> Option<&'st
     let route = verdict.route.as_ref()?;
     let may_depart = turn.distributed().departures.forecast != Forecast::No && verdict.effect == Effect::Write;
     let forwards = forwarding::triggers_in(cell, route).is_some();
+    let spools = route.split.as_ref().is_some_and(|split| split.spool.is_some());
     let is_known = route.claims == Claims::IfKeysAreNew && turn.distributed().broadcasting.schema() == Schema::Known;
     match if is_known { Claims::None } else { route.claims } {
-        Claims::None if !may_depart && !forwards => None,
+        Claims::None if !may_depart && !forwards && !spools => None,
         _ if !matches!(verdict.effect, Effect::Write | Effect::Utility) || route.each_cell => None,
         _ if turn.has_failed() || turn.binding.backend.is_reader() => None,
         _ if may_depart => Some(LET_DEPART),
@@ -186,6 +191,9 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
 /// Ends the last statement in the other cells: they search for its claims, get the rows that it has sent off, and fire its
 /// triggers. The transaction is parked.
 pub(crate) async fn check(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    if let Some(copying) = branches.distributed().claiming.spooled.take() {
+        Box::pin(spool::deliver(branches, copying)).await?;
+    }
     if std::mem::take(&mut branches.distributed().claiming.offers_rows) {
         let cells = branches.distributed().claiming.due.clone();
         parents::compare_sums(branches, &cells).await?;

@@ -92,7 +92,7 @@ enum LastDraw {
     Row,
     /// Where that row's key or id was computed.
     Key,
-    /// Nowhere: one server would have drawn the key after another column, or each cell draws for all rows of a `COPY`.
+    /// Nowhere: one server would have drawn the key after another column, or the triggers of a `COPY` may draw in any cell.
     Both,
 }
 

@@ -4,6 +4,7 @@ mod conflicts;
 mod draws;
 mod ids;
 mod sources;
+mod spool;
 
 use std::ops::Range;
 
@@ -14,6 +15,7 @@ use crate::{Key, KeyType, literal};
 
 pub use draws::names_last_value;
 pub use ids::{Drawn, Ids};
+pub use spool::Spool;
 
 /// A statement that only adds rows to one sharded table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +36,12 @@ pub struct Split {
     /// Whether the statement says `OVERRIDING SYSTEM VALUE`.
     overrides: bool,
     conflict: Option<Conflict>,
+    /// Whether nothing says which of its rows a cell has returned. It then has a text for any choice of them.
+    pub returns_some: bool,
     /// Where the statement's rows come from.
     pub source: RowSource,
+    /// For a `COPY` that leaves its ids or its shard key to their defaults.
+    pub spool: Option<Spool>,
 }
 
 /// How the new rows of a child find their cells.

@@ -108,6 +108,9 @@ pub struct Tables {
     /// The sharded tables with code that uses the shard of a new row before an `ON CONFLICT` finds its conflict.
     #[serde(deserialize_with = "if_sent")]
     pub early_code: HashSet<String>,
+    /// The sharded tables with a `BEFORE INSERT` trigger that may leave a row out.
+    #[serde(deserialize_with = "if_sent")]
+    pub skipping: HashSet<String>,
 }
 
 /// The column that decides the shard of a row, if that is no plain shard key.

@@ -130,7 +130,7 @@ fn text(plan: &Plan) -> String {
         });
         let order = plan.shared_sequences.first().map(|name| {
             format!(
-                "note: the ids of two tenants follow time only within a second, and not the rows of a COPY; for exact order: \
+                "note: the ids of two tenants follow time only within a second; for exact order: \
                  COMMENT ON SEQUENCE {name} IS 'synapse: exact order'\n"
             )
         });

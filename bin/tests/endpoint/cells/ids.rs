@@ -13,8 +13,8 @@ const SCHEMA: &str = "CREATE TABLE orders (id serial PRIMARY KEY, k int NOT NULL
     SELECT synapse.shard_table('orders', 'k')";
 const POSITION: &str = "SELECT last_value FROM orders_id_seq";
 const TABLES: &str = include_str!("ids.sql");
-const SHARD: &str =
-    "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job}'::regclass[]) AS it";
+const SHARD: &str = "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job, line, mail}'::regclass[]) AS it; \
+    SELECT synapse.shard_table('firm', 'id')";
 
 pub(super) async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
     let shard = cluster.value("b1", &format!("SELECT synapse.shard_of({org})")).await;
@@ -52,13 +52,29 @@ async fn three_cells_give_the_ids_and_the_time_of_one_server() {
     let cluster = three_cells(&format!("{TABLES}; GRANT SELECT, INSERT ON note TO clerk"), SHARD).await;
     let mut wrong = transcript(&cluster, include_str!("ids.txt")).await;
     wrong.extend(transcript(&cluster, include_str!("clock.txt")).await);
+    wrong.extend(transcript(&cluster, include_str!("spool.txt")).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     cases!(
         many_clients_and_long_statements_get_no_id_twice(&cluster),
-        a_sequence_can_ask_for_exact_order(&cluster),
         a_loan_of_several_sequences_does_not_block_its_own_reservation(&cluster),
-        a_call_of_nextval_that_is_not_routed_is_refused(&cluster)
+        a_sequence_can_ask_for_exact_order(&cluster),
+        the_ids_of_a_long_copy_follow_its_lines(&cluster),
+        a_call_of_nextval_that_is_not_routed_is_refused(&cluster),
+        main_draws_for_a_copy_although_it_has_no_shard(&cluster)
     );
+}
+
+async fn main_draws_for_a_copy_although_it_has_no_shard(cluster: &Cluster) {
+    let mut client = cluster.client("n1").await;
+    client.value("TRUNCATE task RESTART IDENTITY").await;
+    let served = "SELECT string_agg(it::text, ',') FROM generate_series(0, 255) AS it, synapse.placement \
+        WHERE get_bit(serves, it) = 1";
+    let served = cluster.value("n1", served).await.unwrap();
+    has(&cluster.shard_move("b1", &served, "b").await, "exit 0");
+    // The endpoint learns of the move.
+    client.value("SELECT count(*) FROM task").await;
+    let script = r"Q COPY task (org) FROM STDIN|d 3\x0a2\x0a3\x0a|c|Q SELECT id, org FROM task ORDER BY 1";
+    has(&client.run(script).await, "COPY 3 ZI T (1,3) (2,2) (3,3)");
 }
 
 /// They pass the spare numbers of both cells many times.
@@ -108,13 +124,41 @@ async fn a_sequence_can_ask_for_exact_order(cluster: &Cluster) {
         let id: u64 = client.value(&sql).await.parse().unwrap();
         assert!(std::mem::replace(&mut last, id + 2) < id, "{org}: {id}");
     }
-    let rows = r"(org) FROM STDIN|d 1\x0a2\x0a3\x0a1\x0a|c";
-    has(&client.run(&format!("Q COPY note {rows}")).await, "E0A000");
-    let hinted = format!(
-        "Q CREATE TEMP TABLE incoming (org int)|Q COPY incoming {rows}|Q INSERT INTO note (org) TABLE incoming\
-         |Q SELECT org FROM note WHERE id > {last} ORDER BY id"
+    let copy = r"Q COPY note (org) FROM STDIN|d 1\x0a2\x0a3\x0a1\x0a|c";
+    let script = format!("{copy}|Q SELECT org FROM note WHERE id > {last} ORDER BY id");
+    has(&client.run(&script).await, "(1) (2) (3) (1) SELECT 4");
+}
+
+/// The spool has several batches, and a row that is longer than one.
+async fn the_ids_of_a_long_copy_follow_its_lines(cluster: &Cluster) {
+    let mut client = cluster.client("n1").await;
+    let line = |at: usize| {
+        format!(
+            "{},{at} {}\n",
+            1 + at % 3,
+            "x".repeat(if at == 3000 { 3 << 20 } else { 300 })
+        )
+    };
+    let copy = format!(
+        "Q COPY task (org, title) FROM STDIN CSV|d {}|c",
+        String::from_iter((1..=6000).map(line))
     );
-    has(&client.run(&hinted).await, "(1) (2) (3) (1) SELECT 4");
+    client.value("TRUNCATE task RESTART IDENTITY").await;
+    has(&client.run(&copy).await, "COPY 6000");
+    let all = "SELECT concat_ws(' ', count(*), max(length(title))) FROM task WHERE id = split_part(title, ' ', 1)::int";
+    assert_eq!(client.value(all).await, "6000 3145733");
+
+    // It comes to an id that a client has given, in a row of another cell.
+    for org in [2, 3] {
+        client.value("TRUNCATE task RESTART IDENTITY").await;
+        client.value(&format!("INSERT INTO task VALUES (5001, {org})")).await;
+        let answer = client.run(&copy).await;
+        assert!(answer.contains("COPY 6000") || answer.contains("E40001"), "{answer}");
+        assert_eq!(
+            client.value("SELECT count(*) - count(DISTINCT id) FROM task").await,
+            "0"
+        );
+    }
 }
 
 async fn a_call_of_nextval_that_is_not_routed_is_refused(cluster: &Cluster) {

@@ -138,7 +138,10 @@ BEGIN
         RETURN NULL;
     END IF;
     IF synapse.is_watching(v_sequence) THEN
-        PERFORM synapse.refuse_skipped(v_sequence, v_at, tg_relid);
+        -- The rows of a spool are in no table yet.
+        PERFORM CASE WHEN synapse.noted('spooled_table', NULL) = tg_relid::text
+                     THEN synapse.refuse_skipped(v_sequence, coalesce(synapse.drawn_by_session(v_sequence), v_at), NULL)
+                     ELSE synapse.refuse_skipped(v_sequence, v_at, tg_relid) END;
     END IF;
     PERFORM FROM synapse.spans WHERE sequence = v_sequence AND v_at BETWEEN low AND high;
     IF NOT FOUND THEN

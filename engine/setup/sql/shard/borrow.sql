@@ -83,7 +83,8 @@ BEGIN
         upto := pg_sequence_last_value('synapse.answer_upto');
     ELSE
         SELECT b.after, b.upto INTO after, upto FROM synapse.blocks b
-         WHERE sequence = p_sequence AND until >= p_since AND (p_floor IS NULL OR asked >= p_since);
+         WHERE sequence = p_sequence AND until >= p_since
+           AND (asked >= p_since OR p_floor IS NULL AND NOT synapse.has_exact_order(p_sequence));
     END IF;
     RAISE SQLSTATE 'SY000';
 EXCEPTION WHEN SQLSTATE 'SY000' THEN
@@ -157,7 +158,7 @@ AS $$
 BEGIN
     RETURN QUERY
     SELECT r.sequence::text, seqincrement, p.at, count, drawn, requests.floor, b.after, b.upto,
-           coalesce(until > clock_timestamp(), false), synapse.has_exact_order(seqrelid),
+           coalesce(until > clock_timestamp(), false) AND NOT is_exact, is_exact,
            s.id, s.after, s.upto, s.is_used, of_main, given, with_snapshot, clock_timestamp()::text
       FROM (SELECT sequence, sum(greatest(count, 0)) AS count, count(*) FILTER (WHERE floor IS NULL) AS drawn,
                    max(floor) FILTER (WHERE count >= 0) AS floor, max(floor) FILTER (WHERE count < 0) AS given,
@@ -175,6 +176,7 @@ BEGIN
       JOIN synapse.reserved r ON (r.sequence, r.state) = (requests.sequence::regclass, 'borrowed')
       JOIN pg_sequence ON seqrelid = r.sequence
      CROSS JOIN synapse.peek_at(seqrelid) p
+     CROSS JOIN synapse.has_exact_order(seqrelid) AS is_exact
       LEFT JOIN synapse.blocks b ON b.sequence = r.sequence
       LEFT JOIN LATERAL (SELECT * FROM synapse.usable_spares WHERE name = r.sequence::text LIMIT 1) s ON true
      WHERE p.at IS NOT NULL;
@@ -225,7 +227,7 @@ AS $$
            setval('synapse.answer_upto', coalesce(upto, 0), after IS NOT NULL)
       FROM (SELECT WHERE p_name IS NOT NULL OR pg_sequence_last_value('synapse.answer_after') IS NOT NULL) AS due
       LEFT JOIN synapse.blocks ON sequence = to_regclass(p_name) AND until >= p_since
-                              AND (NOT p_of_main OR asked >= p_since);
+                              AND (asked >= p_since OR NOT p_of_main AND NOT synapse.has_exact_order(sequence));
     SELECT setval('synapse.loans_answered', p_ticket);
 $$;
 

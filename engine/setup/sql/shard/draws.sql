@@ -18,7 +18,8 @@ RETURN nullif(pg_catalog.current_setting(pg_catalog.concat('synapse.loan_', p_se
 CREATE OR REPLACE FUNCTION synapse.note_loan(p_sequence oid, p_note bigint[]) RETURNS text
 LANGUAGE sql RETURN pg_catalog.set_config(pg_catalog.concat('synapse.loan_', p_sequence), p_note::text, true);
 
--- A statement that may draw begins. A block that is too old counts as used up.
+-- A statement that may draw begins. A block that is too old counts as used up, and so does one from before the
+-- sequence has asked for exact order.
 CREATE OR REPLACE FUNCTION synapse.look_at_loan(p_sequence oid) RETURNS bigint[]
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -27,7 +28,8 @@ DECLARE
     v_note bigint[] := synapse.loan_note(p_sequence);
     b      record;
 BEGIN
-    SELECT CASE WHEN until >= clock_timestamp() THEN upto ELSE least(upto, coalesce(v_at, after)) END AS upto, after
+    SELECT CASE WHEN until >= clock_timestamp() AND NOT synapse.has_exact_order(sequence) THEN upto
+                ELSE least(upto, coalesce(v_at, after)) END AS upto, after
       INTO b FROM synapse.blocks WHERE sequence = p_sequence;
     -- Only this cell draws for a tenant. Its next loan passes the ids of this transaction, which main cannot lend.
     IF NOT FOUND AND (v_at IS NULL OR v_note[1] = 9223372036854775807) AND synapse.has_altered(p_sequence) THEN
@@ -133,11 +135,10 @@ BEGIN
         RETURN true;
     END IF;
     SELECT after, upto INTO b FROM synapse.blocks
-     WHERE sequence = p_sequence AND until >= clock_timestamp()
+     WHERE sequence = p_sequence AND until >= clock_timestamp() AND NOT synapse.has_exact_order(p_sequence)
        AND CASE after WHEN v_note[2] THEN v_drawn <= upto
                       ELSE coalesce(pg_sequence_last_value(p_sequence), after) < upto END;
     IF NOT FOUND THEN
-        PERFORM synapse.refuse_divided_copy(p_sequence) WHERE synapse.has_exact_order(p_sequence);
         b := synapse.await_loan(p_sequence, least(v_note[5], 1000000)::integer, NULL);
         -- A long statement asks for more each time.
         v_note[5] := least(4 * v_note[5], 1000000);
@@ -150,19 +151,6 @@ BEGIN
     v_drawn := CASE WHEN v_keeps THEN v_drawn END;
     PERFORM synapse.note_loan(p_sequence, ARRAY[b.upto, b.after, v_drawn, v_drawn, v_note[5], v_note[6]]);
     RETURN v_keeps;
-END $$;
-
--- The cells read the rows of such a COPY side by side, so its ids cannot follow them. Its WHERE shows it.
-CREATE OR REPLACE FUNCTION synapse.refuse_divided_copy(p_sequence oid) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF current_query() ~* $pattern$\mcopy\M[^']*\mstdin\M.*synapse\.(shard_of|takes_row)\($pattern$ THEN
-        RAISE feature_not_supported USING
-            MESSAGE = format('a COPY into several cells cannot keep the exact order of sequence %s',
-                             p_sequence::regclass),
-            HINT = 'Put the ids into its data. Or copy into a temporary table, and INSERT ... SELECT from that.';
-    END IF;
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.refuse_own_draw(p_sequence oid) RETURNS void

@@ -114,6 +114,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
     tables.loans = loans(session).await?;
     tables.checked_keys = Some(checked_keys(session).await?);
     tables.locators = locators::read(session).await?;
+    tables.skipping = routines::skipping(session).await?;
     for row in session.query(TIMED, &[]).await? {
         let (names, defaults): (Vec<String>, Vec<Option<String>>) = (row.try_get(2)?, row.try_get(3)?);
         let form = (row.try_get(1)?, Arc::new(names.into_iter().zip(defaults).collect()));

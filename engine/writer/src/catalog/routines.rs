@@ -1,5 +1,7 @@
 //! Reads the functions whose bodies may prove that they keep to some shard keys, and the forms of triggers.
 
+use std::collections::HashSet;
+
 use synapse_shard_classify::{Forwardable, Input, Routine};
 use tokio_postgres::Client;
 
@@ -47,6 +49,13 @@ const EARLY: &str = "SELECT DISTINCT relname::text, function FROM synapse.kinds 
             UNION ALL SELECT tableoid, oid FROM pg_constraint WHERE conrelid = relation) \
         UNION ALL SELECT relname || '_policy_' || unnest('{using, with_check}'::text[]) WHERE relrowsecurity) AS its (function) \
     WHERE key IS NOT NULL";
+/// A trigger in PL/pgSQL is believed if it returns nothing but `NEW`. Those of PostgreSQL and its extensions skip no new row.
+const SKIPPING: &str = r"
+    SELECT DISTINCT relname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation AND tgtype & 7 = 7 AND NOT tgisinternal
+      JOIN pg_proc p ON p.oid = tgfoid JOIN pg_language l ON l.oid = prolang
+      JOIN pg_class c ON c.oid = ANY (relation::oid || ARRAY(SELECT pg_partition_ancestors(relation)::oid))
+     WHERE key IS NOT NULL AND lanispl AND pronamespace <> 'synapse'::regnamespace
+       AND (lanname <> 'plpgsql' OR prosrc ~* '\mreturn\M(?!\s*new\s*;)|\mnew\s*:?=|\minto\s+(strict\s+)?new\M(?![.])')";
 /// They run when the statement's check is over.
 const DEFERRED: &str = "SELECT DISTINCT proname::text FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE tgdeferrable AND NOT tgisinternal";
 /// Code is known by bare names, so all triggers of sharded tables with these names must have the form.
@@ -97,6 +106,11 @@ pub(super) fn of_policies(table: &str, clause: &str) -> String {
 /// The functions of the triggers that can be deferred.
 pub(super) async fn deferred(session: &Client) -> Result<Vec<String>, Error> {
     let rows = session.query(DEFERRED, &[]).await?;
+    Ok(rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
+}
+
+pub(super) async fn skipping(session: &Client) -> Result<HashSet<String>, Error> {
+    let rows = session.query(SKIPPING, &[]).await?;
     Ok(rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
 }
 

@@ -1,23 +1,27 @@
 //! `COPY FROM` runs in all cells at once. Each gets all the data, and its `WHERE` keeps its own rows.
 //!
 //! So the servers read the formats, and an error names the client's line. The relay passes the data to the branch in use, and the
-//! coordinator gives the others the same messages.
+//! coordinator gives the others the same messages. If the data lacks ids, they get the rows from a [`spool`] instead.
+
+pub(crate) mod spool;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::ShardSet;
 use synapse_shard_relay::wire::{FromClient, FromServer, Request, Response, put};
-use synapse_shard_relay::{Flow, InternalExchange, Sent, Stalled};
+use synapse_shard_relay::{Flow, InternalExchange, Problem, Sent, Stalled};
+use synapse_shard_sql::Spool;
 
 use crate::answers::{WRONG_CELL, refused_row};
 use crate::branches::Branches;
 use crate::branches::ask::{Cancel, Failure, Until, all_or_worst, refusal};
 use crate::claims;
 use crate::coordinator::Task;
-use crate::dispatcher::Turn;
+use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::sync;
 use crate::port::{Cells, Connection};
-use crate::split::{Splitting, by_cells, cannot_divide, cell_of};
+use crate::split::{Splitting, by_cells, cannot_divide, cell_of, ids};
+use spool::Readers;
 
 /// The other branches get the data in pieces of this size.
 const PIECE_BYTES: usize = 128 << 10;
@@ -33,12 +37,18 @@ pub(crate) struct Copying {
     messages: Vec<u8>,
     /// Whether the last message is among them, or has gone.
     has_ended: bool,
-    /// How many rows the other branches have taken.
+    /// How many rows the branches have taken that have ended.
     rows: u64,
     is_query: bool,
+    /// If the other branches begin when `main` has ended.
+    readers: Option<Readers>,
 }
 
 impl Copying {
+    fn tag(&self) -> Vec<u8> {
+        format!("COPY {}\0", self.rows).into_bytes()
+    }
+
     pub(crate) fn shards_of(&self, cell: CellName) -> Option<ShardSet> {
         self.shards
             .iter()
@@ -71,24 +81,44 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
             Some(_) | None => return splitting.begin_fragment(turn, shards, None).and(Err(Stalled)),
         }
     }
-    if entered[0].0 != turn.cell() {
+    if split.spool.is_some() {
+        ids::go_to_main(turn, &splitting.verdict)?;
+        if !entered[0].0.is_main() {
+            entered.insert(0, (CellName::MAIN, ShardSet::EMPTY));
+        }
+    } else if entered[0].0 != turn.cell() {
         return splitting.enter(turn, cells[0]).and(Err(Stalled));
     }
     let text = |(cell, shards): &(CellName, ShardSet)| {
-        let sql = split.filtered(&splitting.sql, &shards.bits(), false)?;
+        let mut sql = split.filtered(&splitting.sql, &shards.bits(), false)?;
+        if let Some(spool) = &split.spool {
+            sql = spool.reading(split, &sql)?;
+        }
         Some((*cell, String::from_utf8(sql).ok()?))
     };
-    let own = split.filtered(&splitting.sql, &(ShardSet::ALL - cells[0]).bits(), true);
-    let Some((own, others)) = own.zip(entered[1..].iter().map(text).collect::<Option<Vec<_>>>()) else {
+    let mut own = split.filtered(&splitting.sql, &(ShardSet::ALL - entered[0].1).bits(), true);
+    if let Some(spool) = &split.spool {
+        own = own.and_then(|sql| spool.writing(&sql));
+    }
+    let Some((own, mut others)) = own.zip(entered[1..].iter().map(text).collect::<Option<Vec<_>>>()) else {
         return turn.binding.refuse_statement(cannot_divide());
     };
     for (cell, _) in &others {
         turn.distributed().writes_in(*cell);
     }
-    splitting.begin_fragment(turn, cells[0], None)?;
+    splitting.begin_fragment(turn, entered[0].1, None)?;
+    let readers = split.spool.as_ref().map(|spool| {
+        turn.binding.run(&spool.begin(split));
+        let before = Vec::from_iter(others.iter().map(|(cell, _)| (*cell, Spool::expect(split))));
+        Readers {
+            texts: std::mem::replace(&mut others, before),
+            has_header: Spool::has_header(&splitting.sql),
+        }
+    });
     turn.state.progress.copying = Some(Box::new(Copying {
         own,
         shards: entered,
+        readers,
         ..Copying::default()
     }));
     Err(turn.pause(Task::BeginCopies(others)))
@@ -108,6 +138,8 @@ pub(crate) fn mirror(turn: &mut Turn<'_>, message: Request<'_>) -> Sent {
     };
     match message.tag {
         FromClient::Terminate | FromClient::Flush | FromClient::Sync => {}
+        FromClient::CopyData if copying.readers.is_some() => {}
+        FromClient::CopyDone if copying.readers.is_some() => copying.has_ended = true,
         FromClient::CopyData if copying.messages.len() < PIECE_BYTES => {
             put(&mut copying.messages, message.tag, &[message.body])
         }
@@ -125,16 +157,22 @@ pub(crate) fn mirror(turn: &mut Turn<'_>, message: Request<'_>) -> Sent {
 /// Returns whether this is the command tag of a `COPY` in the branch in use. If so, the client gets the one for all branches. A
 /// `Query` that is a transaction has it only after its commit.
 pub(crate) fn takes_tag(turn: &mut Turn<'_>, tag: Response<'_>) -> bool {
-    let Some(copying) = turn.state.progress.copying.take_if(|copying| copying.has_ended) else {
+    let Some(mut copying) = turn.state.progress.copying.take_if(|copying| copying.has_ended) else {
         return false;
     };
-    let tag = format!("COPY {}\0", copying.rows + tag.count()).into_bytes();
+    copying.rows += tag.count();
+    let tag = copying.tag();
     if turn.distributed().claiming.is_due() {
         turn.state.progress.framing.await_tag();
     }
     match copying.is_query && turn.exchange().is_implicit || turn.distributed().claiming.is_due() {
         true => turn.exchange().owed = Some(tag),
         false => turn.binding.relay.show(FromServer::CommandComplete, &tag),
+    }
+    if copying.readers.is_some() {
+        let claiming = &mut turn.distributed().claiming;
+        assert!(claiming.is_due(), "no COPY commits without the rows of other cells");
+        claiming.spooled = Some(copying);
     }
     true
 }
@@ -165,15 +203,19 @@ pub(crate) async fn feed_others(branches: &mut Branches<'_, impl Cells>) -> Resu
     if let Some(problem) = refusal(drive(branches, if are_last { Until::Answered } else { Until::Sent }).await)? {
         let mut turn = branches.turn();
         turn.binding.backend.fail_copy("another cell has refused a row");
-        let problem = if problem.code.as_bytes() == WRONG_CELL {
-            refused_row(turn.state, &problem)
-        } else {
-            problem
-        };
+        let problem = explained(turn.state, problem);
         turn.state.progress.copying = None;
         turn.exchange().cancelled_for = Some(Box::new(problem));
     }
     Ok(())
+}
+
+/// The client's error for that of another branch.
+fn explained(state: &Dispatcher, problem: Problem) -> Problem {
+    match problem.code.as_bytes() == WRONG_CELL {
+        true => refused_row(state, &problem),
+        false => problem,
+    }
 }
 
 /// Fails the `COPY`s that parked branches still have. Their errors are expected: the statement has failed already.

@@ -77,15 +77,13 @@ impl Splitting {
     /// Of two rows with one value, `DO NOTHING` has to keep the first.
     fn portions_for(&self, runs: usize) -> Portions {
         let (split, upsert) = (self.split(), self.route().upsert);
-        let needs_order = matches!(upsert, Some(Upsert::Skips | Upsert::ChangesKey)) || split.returns_some();
-        match needs_order {
-            _ if !split.goes_by_rows() || runs == 0 => Portions::Cells,
-            true if split.source == RowSource::Arrays && runs > RUNS_OF_ARRAYS_MAX && !split.returns_some() => {
-                Portions::Cells
-            }
-            true => Portions::Runs,
-            false if upsert.is_some() => Portions::Rows,
-            false => Portions::Cells,
+        let is_long = split.source == RowSource::Arrays && runs > RUNS_OF_ARRAYS_MAX;
+        match upsert.filter(|_| split.goes_by_rows()) {
+            _ if runs == 0 => Portions::Cells,
+            _ if split.returns_some => Portions::Runs,
+            Some(Upsert::Skips | Upsert::ChangesKey) if !is_long => Portions::Runs,
+            Some(Upsert::Updates) => Portions::Rows,
+            Some(Upsert::Skips | Upsert::ChangesKey) | None => Portions::Cells,
         }
     }
 
@@ -136,7 +134,7 @@ impl Splitting {
     }
 }
 
-/// A trigger can leave rows out. Nothing says which, so the others of that cell may come too early.
+/// A fragment that may leave rows out has only neighbours, so it does not matter which.
 pub(super) fn returned(fragments: Vec<Fragment>) -> VecDeque<Vec<u8>> {
     let numbered = |fragment: Fragment| (fragment.rows.into_iter().chain(repeat(usize::MAX))).zip(fragment.returned);
     let mut all = Vec::from_iter(fragments.into_iter().flat_map(numbered));

@@ -75,6 +75,10 @@ pub(super) fn go_where_sequences_are(turn: &mut Turn<'_>, verdict: &Verdict) -> 
     if verdict.route.is_none() || turn.distributed().broadcasting.schema() != Schema::Changed {
         return Ok(());
     }
+    go_to_main(turn, verdict)
+}
+
+pub(super) fn go_to_main(turn: &mut Turn<'_>, verdict: &Verdict) -> Sent {
     let needs = Needs {
         main: true,
         shards: ShardSet::EMPTY,

@@ -15,8 +15,8 @@ pub(super) struct Conflict {
     target: String,
     /// How many columns the `INSERT` names.
     columns: usize,
-    /// Whether it may leave out rows, and returns the others.
-    pub(super) returns_some: bool,
+    /// Whether it may leave out rows.
+    pub(super) skips: bool,
 }
 
 impl Conflict {
@@ -27,7 +27,7 @@ impl Conflict {
         Some(Conflict {
             target: quoted(table.alias().and_then(|alias| alias.aliasname()).or(table.relname())?),
             columns: insert.cols().len(),
-            returns_some: skips && insert.returning_clause().is_some(),
+            skips,
         })
     }
 }
@@ -44,12 +44,6 @@ impl Split {
             RowSource::Arrays => conflict.columns > 0,
             RowSource::Listed(_) | RowSource::Copy => false,
         })
-    }
-
-    /// Whether nothing says which of its rows a cell has returned.
-    #[must_use]
-    pub fn returns_some(&self) -> bool {
-        self.conflict.as_ref().is_some_and(|conflict| conflict.returns_some)
     }
 
     /// An `INSERT … SELECT * FROM unnest(…)` with only these of its `count` rows, counted from 0. Where other arrays are longer than

@@ -6,7 +6,7 @@ use pg_raw_parse::raw::OverridingKind;
 
 use super::conflicts::Conflict;
 use super::ids::Column;
-use super::{Child, RowSource, Split};
+use super::{Child, RowSource, Split, Spool};
 use crate::inserted::{bare_column, inserted_keys, key_position, listed, unnested};
 use crate::statements::Router;
 use crate::tables::Resolved;
@@ -29,12 +29,16 @@ impl Router<'_> {
             return None;
         };
         let (key, loose) = (self.tables.key_column(relation, table), self.tables.loose_key(relation));
+        let spool = match statement {
+            Node::CopyStmt(copy) => Spool::of(copy, key, self.tables),
+            _ => None,
+        };
         let (position, source) = match (insert, statement) {
             (Some(insert), _) => (key_position(insert, table, self.tables), self.source(insert, table)?),
             // Each cell would draw another key for a row.
             (None, Node::CopyStmt(copy)) if copy.options().iter().all(|option| option.defname() != Some("default")) => {
                 let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(key));
-                (copy.attlist().is_empty() || names_key).then_some((None, RowSource::Copy))?
+                (copy.attlist().is_empty() || names_key || spool.is_some()).then_some((None, RowSource::Copy))?
             }
             (None, _) => return None,
         };
@@ -56,8 +60,10 @@ impl Router<'_> {
             }),
             overrides: insert.is_some_and(|insert| insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
             conflict: insert.and_then(Conflict::of),
+            returns_some: insert.is_some_and(|insert| self.returns_some(insert)),
             position,
             source,
+            spool,
         })
     }
 
@@ -82,13 +88,13 @@ impl Router<'_> {
                 .target_list()
                 .iter()
                 .all(|target| bare_column(target.val()).is_some());
-            let returns_some = Conflict::of(insert).is_some_and(|conflict| conflict.returns_some);
-            let is_plain = are_bare && has_keys && has_only_rows(list.rows) && !returns_some;
+            let is_plain = are_bare && has_keys && has_only_rows(list.rows) && !self.returns_some(insert);
             return is_plain.then(|| RowSource::Listed(quoted(list.name)));
         } else if rows.is_empty() {
             let has_keys = has_keys && select.target_list().len() == 1;
+            let goes_by_rows = insert.on_conflict_clause().is_some() && !insert.cols().is_empty();
             return unnested(select, position?)
-                .filter(|_| has_keys)
+                .filter(|_| has_keys && (goes_by_rows || !self.returns_some(insert)))
                 .map(|_| RowSource::Arrays);
         }
         let key = |row: Node<'_>| {
@@ -99,6 +105,14 @@ impl Router<'_> {
         };
         let keys = rows.iter().map(key).collect::<Option<_>>();
         keys.filter(|_| has_only_rows(select)).map(RowSource::Values)
+    }
+
+    /// Whether its `ON CONFLICT` or a trigger may leave rows out, and it returns the others.
+    fn returns_some(&self, insert: &InsertStmt) -> bool {
+        let table = insert.relation().and_then(|relation| relation.relname());
+        let may_skip = Conflict::of(insert).is_some_and(|conflict| conflict.skips)
+            || table.is_some_and(|name| self.tables.skipping.contains(name));
+        may_skip && insert.returning_clause().is_some()
     }
 
     /// Whether no value comes from a query, or from a function that needs a certain shard.
