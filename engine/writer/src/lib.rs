@@ -40,6 +40,7 @@ mod peers;
 mod positions;
 mod prepared;
 mod quorum;
+mod readings;
 mod roles;
 mod sequences;
 mod status;

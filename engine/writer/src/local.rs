@@ -15,6 +15,7 @@ use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
 use crate::gates::Gates;
+use crate::readings::Readings;
 
 /// The node that this daemon runs.
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(crate) struct Local {
     pub(crate) membership: Arc<Membership>,
     pub(crate) gates: Gates,
     session: Mutex<Option<Arc<Client>>>,
+    readings: Readings<Vec<Row>>,
 }
 
 impl Local {
@@ -33,6 +35,7 @@ impl Local {
         Local {
             gates: Gates::new(&shared, config.failover_after),
             session: Mutex::default(),
+            readings: Readings::default(),
             shared,
             config,
             membership,
@@ -80,6 +83,11 @@ impl Local {
     /// The rows of a short question.
     pub(crate) async fn rows(&self, sql: &str, parameters: &[(&(dyn ToSql + Sync), Type)]) -> Result<Vec<Row>, Error> {
         Ok(self.session().await?.query_typed(sql, parameters).await?)
+    }
+
+    /// The same for a question that all endpoints may ask at once.
+    pub(crate) async fn shared_rows(&self, sql: &'static str) -> Result<Vec<Row>, Error> {
+        self.readings.read(sql, self.rows(sql, &[])).await
     }
 
     /// The answer to a short question that has one value.

@@ -66,7 +66,7 @@ impl LockWaits {
             names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);
             names.extend(named.into_iter().map(|(backend, name)| (backend, (name, now))));
         }
-        let rows = self.local.rows(WAITS, &[]).await?;
+        let rows = self.local.shared_rows(WAITS).await?;
         let agreed = self.local.membership.state().unwrap_or_default();
         let is_late = rows.iter().any(|row| row.get(5)) && !self.local.shared.late_turns(&agreed).await?.is_empty();
         let names = self.names.lock().expect(UNPOISONED);

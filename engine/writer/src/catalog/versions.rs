@@ -42,8 +42,9 @@ const VERSION: &str = "WITH kept AS (SELECT oid, xmin FROM pg_namespace WHERE ns
     UNION ALL SELECT s.xmin FROM pg_sequence s JOIN pg_class c ON c.oid = seqrelid WHERE relpersistence <> 't' \
     UNION ALL SELECT xmin FROM pg_inherits) all_rows";
 
-async fn version(local: &Local, sql: &str) -> Result<u64, Error> {
-    Ok(digest(&local.value::<i64>(sql).await?))
+async fn version(local: &Local, sql: &'static str) -> Result<u64, Error> {
+    let row = local.shared_rows(sql).await?.pop().expect("a sum has one row");
+    Ok(digest(&row.try_get::<_, i64>(0)?))
 }
 
 /// With several cells no statement has a route until the endpoint knows of a changed table.
