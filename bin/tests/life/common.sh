@@ -34,8 +34,8 @@ server() {
   ln -sfn "$2" "bin$1"
 }
 restart() { "bin$1/pg_ctl" --pgdata="pg$1" --log="pg$1.log" --silent restart; }
-# daemon N ARGUMENT...
-daemon() { synapsed --config "n$1.toml" "${@:2}" >"n$1.log" 2>&1 & daemons[$1]=$!; }
+# daemon N ARGUMENT... The log of an earlier daemon is gone when it returns.
+daemon() { : >"n$1.log"; synapsed --config "n$1.toml" "${@:2}" >"n$1.log" 2>&1 & daemons[$1]=$!; }
 stop() { kill "${daemons[$1]}"; wait "${daemons[$1]}"; }
 has_said() { grep -q "$2" "n$1.log" || ! kill -0 "${daemons[$1]}"; }
 restart_when_asked() { soon has_said "$1" 'restart PostgreSQL now'; kill -0 "${daemons[$1]}"; step restart "$1"; }
