@@ -276,7 +276,9 @@ BEGIN
         RETURN;
     ELSIF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^CREATE TRIGGER|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
        AND NOT v_is_of_key
-       AND NOT (tg_tag ~ ' (FUNCTION|ROUTINE|TRIGGER)$' AND EXISTS (TABLE synapse.forwardable))
+       -- An extension has hundreds of functions, so they count once, at its end.
+       AND NOT (tg_tag ~ ' (FUNCTION|ROUTINE|TRIGGER|EXTENSION)$' AND EXISTS (TABLE synapse.forwardable)
+                AND NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE in_extension))
        OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.
