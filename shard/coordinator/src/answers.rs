@@ -124,7 +124,10 @@ pub(crate) fn refused_row(state: &Dispatcher, refusal: &Problem) -> Problem {
 pub(crate) fn row_of_another_cell(refusal: &Problem) -> Problem {
     Problem::new("0A000", "the statement writes a row of another cell")
         .detail(&format!("The {}.", refusal.message))
-        .hint("Write the rows of one shard key in each statement, also in its triggers.")
+        .hint(
+            "Let no trigger change a shard key, or write the rows of another one. If this transaction has sharded the \
+             table, commit that first.",
+        )
 }
 
 /// Returns true for a command tag that the client gets later, or in another form.

@@ -53,7 +53,7 @@ pub use lexer::{Token, TokenKind, tokens};
 pub use located::{By, Located, Locator, Locators, Sought, Usage};
 pub use names::{SIZE_COLUMNS, SIZE_FUNCTIONS};
 pub use new_keys::NewKeys;
-pub use obstacle::{IMPLICIT, Obstacle, POLICY};
+pub use obstacle::{CHANGED, IMPLICIT, Obstacle, POLICY};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use redirects::{Moments, Redirected, Redirects, Timed, TimedColumns, TimedTables};
 pub use route::{Crossing, Route, Tenants};

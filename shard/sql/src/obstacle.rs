@@ -4,6 +4,8 @@
 pub const IMPLICIT: &str = "an operator or a cast";
 /// How the cause of an [`Obstacle::Body`] begins that is no function.
 pub const POLICY: &str = "a policy of";
+/// How it ends if the code is not known to the catalogue as it is now.
+pub const CHANGED: &str = "has a query, and the transaction has changed the schema";
 
 /// Why a text needs all shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,8 @@ pub enum Obstacle {
     Body(String, String),
     /// A write of this table runs this function, which needs `main` and cannot be forwarded.
     Main(String, String),
+    /// This function keeps to its shard keys, and needs `main` too.
+    Mixed(String),
     /// The text copies this table.
     Copy(String),
     /// An `ON CONFLICT` is about this unique key, which lacks this shard key.
@@ -52,6 +56,9 @@ impl Obstacle {
             Obstacle::Body(name, cause) => format!("the code behind {name} may use any shard: {cause}"),
             Obstacle::Main(table, function) => format!(
                 "a write of {table} runs function {function}, which notifies, or uses an unsharded table or a sequence"
+            ),
+            Obstacle::Mixed(function) => format!(
+                "function {function} uses sharded rows, and also notifies, or uses an unsharded table or a sequence"
             ),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
             Obstacle::Upsert(index, key) => {
@@ -91,12 +98,16 @@ impl Obstacle {
             Obstacle::Body(_, cause) if cause.starts_with(POLICY) => "Join each of its sharded tables with the row, as in USING \
                 (org IN (SELECT org FROM member WHERE ...)), also in their own policies. Or make them reference tables."
                 .to_owned(),
+            Obstacle::Body(_, cause) if cause.ends_with(CHANGED) => "Commit the schema change first.".to_owned(),
             Obstacle::Body(..) => "Compare the shard key there with an argument, or with that of NEW. If the function keeps to one \
                 key in another way, say so in its source: -- synapse: one shard [by ARGUMENT]. Only a trigger of a \
                 sharded table can use sharded rows."
                 .to_owned(),
             Obstacle::Main(..) => "Only cell main can do that. A trigger fires there if it is AFTER ... FOR EACH ROW, in PL/pgSQL \
                 and not deferrable, and has no sharded table, dynamic SQL or SET. Give that work such a trigger."
+                .to_owned(),
+            Obstacle::Mixed(_) => "One call runs in one cell, and only main can do the second. Give that work to an AFTER trigger \
+                of the sharded table, or to another statement of the same transaction."
                 .to_owned(),
             Obstacle::Copy(_) => {
                 "Use a lone COPY FROM STDIN that has the shard key and no option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."

@@ -40,7 +40,7 @@ pub struct Split {
     pub returns_some: bool,
     /// Where the statement's rows come from.
     pub source: RowSource,
-    /// For a `COPY` that leaves its ids or its shard key to their defaults.
+    /// For a `COPY` that leaves its ids, its shard key or a time to their defaults.
     pub spool: Option<Spool>,
 }
 

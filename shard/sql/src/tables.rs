@@ -353,8 +353,10 @@ impl Tables {
     /// Why a statement needs all shards that runs the code behind this name.
     #[must_use]
     pub fn obstacle_of(&self, name: &str) -> Obstacle {
+        let needs_main = self.calls.get(name).is_some_and(|footprint| footprint.main);
         match self.causes.get(name).or(self.causes_of_reads.get(name)) {
             Some(cause) => Obstacle::Body(name.to_owned(), cause.clone()),
+            None if needs_main && !self.key_arguments(name).is_empty() => Obstacle::Mixed(name.to_owned()),
             None => Obstacle::Code(name.to_owned()),
         }
     }

@@ -32,6 +32,8 @@ BEGIN -- synapse: one shard by payer
     GET DIAGNOSTICS v_count = ROW_COUNT;
     RETURN v_count;
 END $$;
+CREATE FUNCTION note_and_queue(p_org int) RETURNS void LANGUAGE sql
+AS $$ INSERT INTO event VALUES (p_org, 'queued'); INSERT INTO queue VALUES ('noted') $$;
 CREATE FUNCTION create_queue(p_name text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO queue VALUES (p_name);

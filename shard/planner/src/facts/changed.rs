@@ -1,11 +1,9 @@
 //! After a transaction has renamed or sharded a table, or has changed code, the endpoint's catalogue proves nothing for it. The
 //! server's answer then takes its place (decision 44).
 
-use synapse_shard_sql::{Footprint, Loans, Numbered, Tables};
+use synapse_shard_sql::{CHANGED, Footprint, Loans, Numbered, Tables};
 
 use super::{Facts, Storage};
-
-const CAUSE: &str = "has a query, and the transaction has changed the schema, so commit that first";
 
 impl Facts {
     /// Whether a name means a table that is sharded by a column, or a child.
@@ -33,7 +31,7 @@ impl Facts {
         let functions = self.functions_in_doubt.iter().chain(&known.row_functions);
         for name in functions {
             tables.calls.insert(name.clone(), Footprint::EVERYWHERE);
-            tables.causes.insert(name.clone(), format!("it {CAUSE}"));
+            tables.causes.insert(name.clone(), format!("it {CHANGED}"));
         }
         for table in self.relations.values() {
             for (code, footprints) in [
@@ -42,7 +40,7 @@ impl Facts {
             ] {
                 if let Some(code) = code {
                     footprints.insert(table.name.clone(), Footprint::EVERYWHERE);
-                    tables.causes.insert(table.name.clone(), format!("{code} {CAUSE}"));
+                    tables.causes.insert(table.name.clone(), format!("{code} {CHANGED}"));
                 }
             }
         }

@@ -122,7 +122,9 @@ impl<'a> Placer<'_, 'a> {
         require(freedom >= needed, &format!("{name}() has to run on one server"))?;
         let footprint = self.tables.calls.get(name).copied().unwrap_or_default();
         match footprint.and(Footprint::of_built_in(name)).main {
-            true => narrow(meeting, Site::Main, &format!("{name}() needs cell main")),
+            true => narrow(meeting, Site::Main, &format!("{name}() needs cell main")).map_err(|refusal| {
+                refusal.hint("Call it on the rows of a WITH query, or in another statement of the same transaction.")
+            }),
             false => Ok(()),
         }
     }

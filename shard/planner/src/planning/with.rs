@@ -6,7 +6,7 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CommonTableExpr, RangeVar, ReturningClause};
-use synapse_shard_sql::tree::{is_star, nodes, offset, relation_sql, with_clause};
+use synapse_shard_sql::tree::{has_limit, is_star, nodes, offset, relation_sql, with_clause};
 use synapse_shard_sql::{Events, Shards, Tables, quoted};
 
 use super::{Context, Earlier};
@@ -63,6 +63,7 @@ pub(super) fn plan(sql: &str, mut context: Context<'_>) -> Result<Option<Plan>> 
         let mut end = 0;
         for cte in with.ctes() {
             let is_named = |node| matches!(node, Node::RangeVar(it) if it.relname() == cte.ctename());
+            require_read_whole(cte, statement)?;
             let body = text.body_of(cte)?;
             parts.add(cte, &text, body.clone(), nodes(statement, |_| true).any(is_named))?;
             end = body.end;
@@ -73,6 +74,16 @@ pub(super) fn plan(sql: &str, mut context: Context<'_>) -> Result<Option<Plan>> 
     // A later part that has to run once can name only those that a fragment has.
     let planned = plan(Trait::Unsteady).or_else(|refusal| plan(Trait::Reads).map_err(|_| refusal));
     planned.map(Some)
+}
+
+/// A server locks only those rows of a `WITH` query that a `LIMIT` around it asks for. Its fragment would lock all.
+fn require_read_whole(cte: &CommonTableExpr, statement: Node<'_>) -> Result<()> {
+    let locks_all = matches!(cte.ctequery(), Node::SelectStmt(it) if !it.locking_clause().is_empty() && !has_limit(it));
+    let is_named = |node| matches!(node, Node::RangeVar(it) if it.relname() == cte.ctename());
+    let limits = |node| matches!(node, Node::SelectStmt(it) if has_limit(it)) && nodes(node, |_| true).any(is_named);
+    let what = "the statement needs several cells, and only its server would know which rows a WITH query locks";
+    require(!locks_all || !nodes(statement, |_| true).any(limits), what)
+        .map_err(|refusal| refusal.hint("Put the LIMIT into the query that has FOR UPDATE or FOR SHARE."))
 }
 
 /// `WITH … INSERT … SELECT` as `INSERT … WITH … SELECT`, whose query can run by itself.

@@ -1,4 +1,4 @@
-//! The texts of a `COPY` whose ids or shard keys `main` draws. The other cells read the rows that it has spooled.
+//! The texts of a `COPY` whose ids, shard keys or times `main` fills in. The other cells read the rows that it has spooled.
 
 use pg_raw_parse::nodes::CopyStmt;
 
@@ -16,20 +16,29 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// `None` if the data has the key and all ids, or `main` lends no numbers.
+    /// `None` if the data has the key, all ids and all columns whose defaults read the clock, or if `main` lends no numbers.
     pub(super) fn of(copy: &CopyStmt, key: &str, tables: &Tables) -> Option<Self> {
         let given = Vec::from_iter(copy.attlist().iter().filter_map(|column| column.as_str()));
         let relation = copy
             .relation()
             .filter(|_| tables.loans.is_some() && !given.is_empty())?;
-        let all = tables.numbered(relation.schemaname(), relation.relname()?);
-        let mut numbered = Vec::from_iter(all.into_iter().map(|column| column.name.clone()));
+        let (schema, table) = (relation.schemaname(), relation.relname()?);
+        let mut numbered = Vec::from_iter(tables.numbered(schema, table).into_iter().map(|it| it.name.clone()));
         numbered.retain(|name| !given.contains(&name.as_str()));
         numbered.dedup();
-        let key = Some(key).filter(|key| !given.contains(key));
-        let columns = given.into_iter().chain(key).chain(numbered.iter().map(String::as_str));
-        let columns = Vec::from_iter(columns.map(quoted)).join(", ");
-        (key.is_some() || !numbered.is_empty()).then_some(Spool { columns, numbered })
+        let timed = tables.timed(schema, table).unwrap_or_default();
+        let timed = timed
+            .iter()
+            .filter_map(|(name, default)| default.as_ref().and(Some(name)));
+        let mut all = given.clone();
+        for name in [key]
+            .into_iter()
+            .chain(numbered.iter().chain(timed).map(String::as_str))
+        {
+            all.extend((!all.contains(&name)).then_some(name));
+        }
+        let columns = Vec::from_iter(all.iter().map(|name| quoted(name))).join(", ");
+        (all.len() > given.len()).then_some(Spool { columns, numbered })
     }
 
     /// What `main` runs before the `COPY`.
