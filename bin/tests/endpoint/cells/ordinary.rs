@@ -88,9 +88,7 @@ async fn a_queue_locks_only_the_rows_that_it_gives(cluster: &Cluster) {
 
 /// Only the server's counters show what dynamic SQL has read.
 async fn dynamic_sql_is_refused_where_scans_are_not_counted(cluster: &Cluster) {
-    cluster
-        .sql_alone("n1", "GRANT SET ON PARAMETER track_counts TO app")
-        .await;
+    cluster.sql_all("GRANT SET ON PARAMETER track_counts TO app").await;
     let script = "Q SET track_counts = off|Q DO $$ BEGIN EXECUTE 'TABLE job'; END $$";
     let mut client = cluster.client("n1").await;
     has(&client.run(script).await, "E0A000");
