@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import tempfile
@@ -15,7 +16,7 @@ from choice import Test, is_target
 from report import Result
 
 NEXTEST = ["cargo", "nextest"]
-JUNIT = Path("target/nextest/default/junit.xml")
+JUNIT = Path("target/nextest", os.environ.get("NEXTEST_PROFILE", "default"), "junit.xml")
 
 
 class Machine:
