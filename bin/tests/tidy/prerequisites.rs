@@ -18,6 +18,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("git", ""),
     ("make", ""),
     ("cc", ""),
+    ("setsid", ""),
     ("cargo", ""),
     ("cargo-nextest", ""),
     ("id", "echo 1000"),
