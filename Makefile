@@ -19,6 +19,7 @@ MAJORS ?= 15 16 17 18
 # The releases that users have. Each has a test of its own in bin/tests/upgrade.
 RELEASES ?= f56b5d0 2613dd2 14336823
 RELEASED := target/released
+TESTED := $(or $(SYNAPSE_TEST_PROGRAMS),target/debug)
 PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
@@ -70,12 +71,12 @@ test-demo:
 	  target/debug/synapsectl demo --down; rm -rf "$${SYNAPSE_DEMO_DIR%/demo}"; exit $$demo
 
 test-queries:
-	@$(MAKE) --no-print-directory queries PROGRAMS=target/debug MAJORS=18 SUITES='tpch generated' COUNT=300 SEED=1
+	@$(MAKE) --no-print-directory queries PROGRAMS=$(TESTED) MAJORS=18 SUITES='tpch generated' COUNT=300 SEED=1
 
 test-install: $(RELEASED)/$(firstword $(RELEASES))/synapsed ## Image, Compose files, chart, package, page and alerts on a real Docker engine (Debian, as root)
 	@.ci/install-prerequisites
 	@$(if $(PROGRAMS),,cargo nextest list --workspace --cargo-quiet >/dev/null)
-	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(<D) docker/tests/run $(or $(PROGRAMS),target/debug)
+	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(<D) docker/tests/run $(or $(PROGRAMS),$(TESTED))
 
 # One build for the package, `make install` and the benchmarks: with other packages cargo would choose other features.
 programs: ## The four programs, optimised, in target/release

@@ -77,7 +77,7 @@ impl Cluster {
             .map(|(i, server)| (format!("n{}", i + 1), server.bin()));
         let programs = Programs {
             servers: bins.collect(),
-            synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
+            synapsed: daemon(),
             schema_changes,
             endpoint: None,
         };
@@ -176,6 +176,14 @@ impl Drop for Cluster {
 }
 
 fn silent(_: &str) {}
+
+/// The daemon of a cluster's nodes: that of this build, unless `SYNAPSE_TEST_PROGRAMS` names the folder of another.
+pub(crate) fn daemon() -> PathBuf {
+    match std::env::var_os("SYNAPSE_TEST_PROGRAMS") {
+        Some(folder) => Path::new(&folder).join("synapsed"),
+        None => PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
+    }
+}
 
 /// Fails the test. A program that has ended during its start was not merely slow.
 #[track_caller]

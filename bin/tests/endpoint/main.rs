@@ -41,8 +41,6 @@ mod types;
 mod unwell;
 mod void;
 
-use std::path::PathBuf;
-
 use tokio::process::{Child, Command};
 
 use cluster::{Cluster, Programs, Server};
@@ -64,7 +62,7 @@ async fn start_with(servers: &[Server], keys: &str) -> Cluster {
             .zip(servers)
             .map(|(n, server)| (format!("n{n}"), server.bin()))
             .collect(),
-        synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
+        synapsed: cluster::daemon(),
         schema_changes: None,
         endpoint: Some(keys.to_owned()),
     };

@@ -71,7 +71,7 @@ pub(crate) fn faked_synapsed(dir: &Path) -> PathBuf {
     let script = format!(
         "#!/bin/sh\n{}exec '{}' \"$@\"\n",
         environment(dir, r#"$(basename "$(dirname "$2")")"#),
-        env!("CARGO_BIN_EXE_synapsed")
+        crate::cluster::daemon().display()
     );
     let faked = dir.join("synapsed");
     write(&faked, &script);
