@@ -60,7 +60,7 @@ pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
 pub use script::{STAGE_ROWS, Script, ScriptNeed, ScriptStep, StepRole, StepTag};
 pub use seed::{Seed, Seeds};
-pub use split::{Child, Drawn, Ids, InsertRows, RowSource, Split, Spool, names_last_value};
+pub use split::{Child, Drawn, Filled, Ids, InsertRows, RowSource, Split, Spool, names_last_value};
 pub use tables::{
     Argument, Distribution, Footprint, ForeignKey, KeyType, Loans, LooseKey, Numbered, Relation, Sharded, Shards,
     Tables, UniqueKey,

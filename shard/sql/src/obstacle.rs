@@ -110,7 +110,7 @@ impl Obstacle {
                 of the sharded table, or to another statement of the same transaction."
                 .to_owned(),
             Obstacle::Copy(_) => {
-                "Use a lone COPY FROM STDIN that has the shard key and no option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."
+                "Use a lone COPY FROM STDIN without the option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
             Obstacle::Upsert(_, key) => format!(

@@ -15,7 +15,7 @@ use crate::{Key, KeyType, literal};
 
 pub use draws::names_last_value;
 pub use ids::{Drawn, Ids};
-pub use spool::Spool;
+pub use spool::{Filled, Spool};
 
 /// A statement that only adds rows to one sharded table.
 #[derive(Clone, Debug, PartialEq, Eq)]

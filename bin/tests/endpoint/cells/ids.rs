@@ -13,7 +13,7 @@ const SCHEMA: &str = "CREATE TABLE orders (id serial PRIMARY KEY, k int NOT NULL
     SELECT synapse.shard_table('orders', 'k')";
 const POSITION: &str = "SELECT last_value FROM orders_id_seq";
 const TABLES: &str = include_str!("ids.sql");
-const SHARD: &str = "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job, line, mail}'::regclass[]) AS it; \
+const SHARD: &str = "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job, line, mail, visit}'::regclass[]) AS it; \
     SELECT synapse.shard_table('firm', 'id')";
 
 pub(super) async fn move_org(cluster: &Cluster, org: u32, cell: &str) {
@@ -60,8 +60,26 @@ async fn three_cells_give_the_ids_and_the_time_of_one_server() {
         a_sequence_can_ask_for_exact_order(&cluster),
         the_ids_of_a_long_copy_follow_its_lines(&cluster),
         a_call_of_nextval_that_is_not_routed_is_refused(&cluster),
+        a_copy_names_the_rights_that_its_spool_needs(&cluster),
         main_draws_for_a_copy_although_it_has_no_shard(&cluster)
     );
+}
+
+async fn a_copy_names_the_rights_that_its_spool_needs(cluster: &Cluster) {
+    let (mut owner, mut clerk) = (cluster.client("n1").await, cluster.client("n1").await);
+    owner.value("GRANT INSERT, SELECT (org) ON visit TO clerk").await;
+    owner.value("GRANT USAGE ON visit_id_seq TO clerk").await;
+    clerk.value("SET ROLE clerk").await;
+    let whole = r"Q COPY visit (id, org, at) FROM STDIN CSV|d -1,1,\x0a-2,2,\x0a|c";
+    has(&clerk.run(whole).await, "COPY 2");
+    let (copy, grant) = (
+        "Q COPY visit (org) FROM STDIN",
+        "GRANT SELECT (id, at) ON public.visit TO clerk",
+    );
+    has(&clerk.run(copy).await, "E42501");
+    has(&clerk.error, grant);
+    owner.value(grant).await;
+    has(&clerk.run(&format!(r"{copy}|d 1\x0a2\x0a|c")).await, "COPY 2");
 }
 
 async fn main_draws_for_a_copy_although_it_has_no_shard(cluster: &Cluster) {

@@ -15,6 +15,8 @@ CREATE TABLE seen (org int PRIMARY KEY, at timestamptz, day date);
 CREATE DOMAIN moment AS timestamptz DEFAULT CURRENT_TIMESTAMP;
 CREATE TABLE job (org int, n int, made moment, due timestamp(3) DEFAULT (now() AT TIME ZONE 'utc') + '1 day',
                   changed timestamptz, changed_utc timestamp, PRIMARY KEY (org, n));
+CREATE TABLE visit (id serial PRIMARY KEY, org int NOT NULL, page text UNIQUE CHECK (page <> 'bad'),
+                    at timestamptz DEFAULT now());
 CREATE TABLE log (n int PRIMARY KEY, at timestamptz DEFAULT now());
 CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
 AS $$ BEGIN NEW.changed := now(); NEW.changed_utc := timezone('utc', CURRENT_TIMESTAMP); RETURN NEW; END $$;

@@ -34,7 +34,8 @@ GRANT EXECUTE ON FUNCTION synapse.shard_child, synapse.shard_of_orphans, synapse
 GRANT EXECUTE ON FUNCTION synapse.begin_forwarding, synapse.end_forwarding, synapse.take_events, synapse.accept_events,
     synapse.fire_events, synapse.fire_as_owner, synapse.require_signed, synapse.read_row, synapse.set_lastval,
     synapse.newly_drawn, synapse.follow_draws TO PUBLIC;
-GRANT EXECUTE ON FUNCTION synapse.begin_spool, synapse.spool_row, synapse.flush_spool, synapse.take_spool TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.begin_spool, synapse.spool_row, synapse.flush_spool, synapse.take_spool,
+    synapse.require_spool_rights TO PUBLIC;
 GRANT SELECT ON synapse.last_value TO PUBLIC;
 GRANT INSERT ON synapse.firing TO PUBLIC;
 -- Those of write_copies(). A list of rights would name a wrapper's owner, who may be gone.

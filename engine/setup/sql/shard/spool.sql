@@ -1,5 +1,6 @@
 -- A COPY without ids runs in main first, which draws them as one server would. Its WHERE writes each row to a spool,
--- with its ids, and the endpoint copies that into the other cells (shard/coordinator/src/split/copy/spool.rs).
+-- with its ids, and the endpoint copies that into the other cells (shard/coordinator/src/split/copy/spool.rs). A cell
+-- that has the transaction's clock adds the times in a second spool.
 
 -- Pieces of CSV. No row is committed.
 CREATE UNLOGGED TABLE IF NOT EXISTS synapse.spool (
@@ -14,6 +15,23 @@ DO $$ BEGIN
         ALTER TABLE synapse.spool ALTER piece SET STORAGE EXTERNAL;
     END IF;
     PERFORM synapse.keep_to_owners('synapse.spool');
+END $$;
+
+-- The WHERE reads these columns. The server's own error would not say why a COPY needs that right.
+CREATE OR REPLACE FUNCTION synapse.require_spool_rights(p_table regclass, p_columns name[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_lacking text := (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
+                        WHERE attrelid = p_table AND attname = ANY (p_columns)
+                          AND NOT has_column_privilege(attrelid, attnum, 'SELECT'));
+BEGIN
+    IF v_lacking IS NOT NULL AND has_any_column_privilege(p_table, 'INSERT') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', p_table),
+            DETAIL = 'One cell fills in the ids and times that this COPY leaves out, and reads its rows for the others.',
+            HINT = format('Run GRANT SELECT (%s) ON %s TO %I, or put those ids and times into the data.',
+                          v_lacking, p_table, current_user);
+    END IF;
 END $$;
 
 -- p_columns are those that the COPY leaves to sequences, besides the shard key.

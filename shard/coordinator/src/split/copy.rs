@@ -57,6 +57,41 @@ impl Copying {
     }
 }
 
+/// What the cells run for a `COPY`.
+struct Texts {
+    /// For the branch in use.
+    own: Vec<u8>,
+    /// The other branches run these before it begins.
+    others: Vec<(CellName, String)>,
+    readers: Option<Readers>,
+}
+
+impl Texts {
+    /// The branch in use is the first of `takers`. It also takes the rows that have no shard.
+    fn of(splitting: &Splitting, takers: &[(CellName, ShardSet)], clock: CellName) -> Option<Self> {
+        let (split, sql) = (splitting.split(), &splitting.sql);
+        let own = split.filtered(sql, &(ShardSet::ALL - takers[0].1).bits(), true)?;
+        let filtered =
+            |(cell, shards): &(CellName, ShardSet)| Some((*cell, split.filtered(sql, &shards.bits(), false)?));
+        let others = takers[1..].iter().map(filtered).collect::<Option<Vec<_>>>()?;
+        let Some(spool) = &split.spool else {
+            let (others, readers) = (others.into_iter().map(as_text).collect::<Option<_>>()?, None);
+            return Some(Texts { own, others, readers });
+        };
+        let before = Vec::from_iter(others.iter().map(|(cell, _)| (*cell, Spool::expect(split))));
+        let (own, readers) = Readers::of((split, spool), own, others, clock)?;
+        Some(Texts {
+            own,
+            others: before,
+            readers: Some(readers),
+        })
+    }
+}
+
+fn as_text((cell, sql): (CellName, Vec<u8>)) -> Option<(CellName, String)> {
+    Some((cell, String::from_utf8(sql).ok()?))
+}
+
 /// Begins the `COPY` of the branch in use, once the others have begun theirs.
 pub(super) fn step(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
     let Some(copying) = &mut turn.state.progress.copying else {
@@ -71,6 +106,10 @@ pub(super) fn step(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
 /// Each attempt goes by the latest map, until every cell has entered its shards.
 fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
     let (cells, split, mut entered) = (by_cells(turn, ShardSet::ALL), splitting.split(), Vec::new());
+    // A transaction that can still begin in `main` has its clock there, and needs one spool only.
+    if split.spool.is_some() && turn.state.first_branch().is_none() {
+        ids::go_to_main(turn, &splitting.verdict)?;
+    }
     for &shards in &cells {
         match cell_of(turn, shards) {
             Some(cell)
@@ -81,40 +120,34 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
             Some(_) | None => return splitting.begin_fragment(turn, shards, None).and(Err(Stalled)),
         }
     }
-    if split.spool.is_some() {
+    let mut clock = CellName::MAIN;
+    if let Some(spool) = &split.spool {
         ids::go_to_main(turn, &splitting.verdict)?;
         if !entered[0].0.is_main() {
             entered.insert(0, (CellName::MAIN, ShardSet::EMPTY));
         }
+        clock = turn.state.first_branch().filter(|_| spool.has_times()).unwrap_or(clock);
+        if entered.iter().all(|(cell, _)| *cell != clock) {
+            let what = format!(
+                "the transaction has begun in cell {clock}, which has no shards and cannot give a COPY its time"
+            );
+            return turn
+                .binding
+                .refuse_statement(Problem::new("40001", what).hint("Retry the transaction."));
+        }
     } else if entered[0].0 != turn.cell() {
         return splitting.enter(turn, cells[0]).and(Err(Stalled));
     }
-    let text = |(cell, shards): &(CellName, ShardSet)| {
-        let mut sql = split.filtered(&splitting.sql, &shards.bits(), false)?;
-        if let Some(spool) = &split.spool {
-            sql = spool.reading(split, &sql)?;
-        }
-        Some((*cell, String::from_utf8(sql).ok()?))
-    };
-    let mut own = split.filtered(&splitting.sql, &(ShardSet::ALL - entered[0].1).bits(), true);
-    if let Some(spool) = &split.spool {
-        own = own.and_then(|sql| spool.writing(&sql));
-    }
-    let Some((own, mut others)) = own.zip(entered[1..].iter().map(text).collect::<Option<Vec<_>>>()) else {
+    let Some(Texts { own, others, readers }) = Texts::of(splitting, &entered, clock) else {
         return turn.binding.refuse_statement(cannot_divide());
     };
     for (cell, _) in &others {
         turn.distributed().writes_in(*cell);
     }
     splitting.begin_fragment(turn, entered[0].1, None)?;
-    let readers = split.spool.as_ref().map(|spool| {
+    if let Some(spool) = &split.spool {
         turn.binding.run(&spool.begin(split));
-        let before = Vec::from_iter(others.iter().map(|(cell, _)| (*cell, Spool::expect(split))));
-        Readers {
-            texts: std::mem::replace(&mut others, before),
-            has_header: Spool::has_header(&splitting.sql),
-        }
-    });
+    }
     turn.state.progress.copying = Some(Box::new(Copying {
         own,
         shards: entered,

@@ -1,4 +1,6 @@
-//! The texts of a `COPY` whose ids, shard keys or times `main` fills in. The other cells read the rows that it has spooled.
+//! The texts of a `COPY` whose ids, shard keys or times one cell fills in. The others read the rows that it has spooled.
+
+use std::iter::once;
 
 use pg_raw_parse::nodes::CopyStmt;
 
@@ -6,11 +8,22 @@ use crate::pieces::pieces;
 use crate::split::Split;
 use crate::{Tables, literal, quoted};
 
-/// The rows that `main` spools.
+/// Which defaults the rows of a spool have got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Filled {
+    /// The shard key and the ids. The times are left to the cell that has the transaction's clock, so no row is inserted yet.
+    Ids,
+    /// Those, and the defaults that read the clock.
+    All,
+}
+
+/// The rows that a cell spools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spool {
-    /// As SQL: the columns of the client's data, and then those that `main` fills.
-    columns: String,
+    /// The columns of the client's data, then the shard key and the ids, then the times.
+    columns: Vec<String>,
+    /// How many of them come before the times.
+    untimed: usize,
     /// The names of those that a sequence fills, besides the shard key.
     numbered: Vec<String>,
 }
@@ -30,23 +43,40 @@ impl Spool {
         let timed = timed
             .iter()
             .filter_map(|(name, default)| default.as_ref().and(Some(name)));
-        let mut all = given.clone();
-        for name in [key]
-            .into_iter()
-            .chain(numbered.iter().chain(timed).map(String::as_str))
-        {
-            all.extend((!all.contains(&name)).then_some(name));
-        }
-        let columns = Vec::from_iter(all.iter().map(|name| quoted(name))).join(", ");
-        (all.len() > given.len()).then_some(Spool { columns, numbered })
+        let mut columns = Vec::from_iter(given.iter().map(|name| (*name).to_owned()));
+        add_missing(&mut columns, once(key).chain(numbered.iter().map(String::as_str)));
+        let untimed = columns.len();
+        add_missing(&mut columns, timed.map(String::as_str));
+        (columns.len() > given.len()).then_some(Spool {
+            columns,
+            untimed,
+            numbered,
+        })
+    }
+
+    /// Whether the data leaves out a column whose default reads the clock.
+    #[must_use]
+    pub fn has_times(&self) -> bool {
+        self.columns.len() > self.untimed
+    }
+
+    fn listed(&self, filled: Filled) -> String {
+        let columns = match filled {
+            Filled::Ids => &self.columns[..self.untimed],
+            Filled::All => &self.columns[..],
+        };
+        Vec::from_iter(columns.iter().map(|name| quoted(name))).join(", ")
     }
 
     /// What `main` runs before the `COPY`.
     #[must_use]
     pub fn begin(&self, split: &Split) -> String {
-        let columns = Vec::from_iter(self.numbered.iter().map(|name| literal(name))).join(", ");
-        let table = literal(&split.table);
-        format!("SELECT synapse.begin_spool({table}, ARRAY[{columns}]::pg_catalog.name[])")
+        let array = |names: &[String]| {
+            let names = Vec::from_iter(names.iter().map(|name| literal(name))).join(", ");
+            format!("ARRAY[{names}]::pg_catalog.name[]")
+        };
+        let (table, numbered, all) = (literal(&split.table), array(&self.numbered), array(&self.columns));
+        format!("SELECT synapse.require_spool_rights({table}, {all}), synapse.begin_spool({table}, {numbered})")
     }
 
     /// What each other cell runs before it: [`Ids::ORDER`](crate::Ids::ORDER).
@@ -58,18 +88,19 @@ impl Spool {
         )
     }
 
-    /// A text of [`Split::filtered`] for `main`. It spools all rows, so that an error in another cell names the client's line.
+    /// Has a text of [`Split::filtered`] spool all rows, so that an error in another cell names the client's line.
     #[must_use]
-    pub fn writing(&self, sql: &[u8]) -> Option<Vec<u8>> {
+    pub fn writing(&self, sql: &[u8], filled: Filled) -> Option<Vec<u8>> {
         let (head, condition) = sql.split_at(start_of_condition(sql)?);
-        let spools = format!(" synapse.spool_row(ROW({})) AND", self.columns);
+        let not = if filled == Filled::Ids { " NOT" } else { "" };
+        let spools = format!("{not} synapse.spool_row(ROW({})) AND", self.listed(filled));
         Some([head, spools.as_bytes(), condition].concat())
     }
 
-    /// The same for another cell. The spool has the encoding of the database, which `SQL_ASCII` leaves as it is.
+    /// Has such a text read a spool. That has the encoding of the database, which `SQL_ASCII` leaves as it is.
     #[must_use]
-    pub fn reading(&self, split: &Split, sql: &[u8]) -> Option<Vec<u8>> {
-        let (table, columns, header) = (&split.table, &self.columns, Spool::has_header(sql));
+    pub fn reading(&self, split: &Split, sql: &[u8], filled: Filled) -> Option<Vec<u8>> {
+        let (table, columns, header) = (&split.table, self.listed(filled), Spool::has_header(sql));
         let head =
             format!("COPY {table} ({columns}) FROM STDIN (FORMAT csv, ENCODING 'SQL_ASCII', HEADER {header}) WHERE");
         Some([head.as_bytes(), &sql[start_of_condition(sql)?..]].concat())
@@ -92,6 +123,14 @@ impl Spool {
                 .any(|it| value.eq_ignore_ascii_case(it.as_bytes()))
         };
         rest.next().is_some() && !rest.next().is_some_and(|value| is_off(&sql[value.at]))
+    }
+}
+
+fn add_missing<'a>(columns: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
+    for name in names {
+        if columns.iter().all(|known| known != name) {
+            columns.push(name.to_owned());
+        }
     }
 }
 
