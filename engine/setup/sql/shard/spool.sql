@@ -28,7 +28,7 @@ DECLARE
 BEGIN
     IF v_lacking IS NOT NULL AND has_any_column_privilege(p_table, 'INSERT') THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', p_table),
-            DETAIL = 'One cell fills in the ids and times that this COPY leaves out, and reads its rows for the others.',
+            DETAIL = 'One cell fills in the ids and times that this COPY lacks, and reads its rows for the others.',
             HINT = format('Run GRANT SELECT (%s) ON %s TO %I, or put those ids and times into the data.',
                           v_lacking, p_table, current_user);
     END IF;
