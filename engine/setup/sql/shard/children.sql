@@ -20,6 +20,11 @@ BEGIN
         RAISE foreign_key_violation USING CONSTRAINT = f.conname,
             MESSAGE = format('a row of %s has no parent in %s, and so no cell', p_table, f.confrelid::regclass),
             HINT = 'Insert the parent first, also while triggers are disabled.';
+    -- The endpoint has taken the table for an unsharded one, so the foreign key would miss a parent in another cell.
+    ELSIF synapse.noted('meanings', NULL) IS NOT NULL AND current_query() ~* '\mcopy\M.*\mfrom\s+stdin\M' THEN
+        RAISE feature_not_supported USING
+            MESSAGE = format('a row of %s has no parent in this cell, and its COPY cannot reach the others', p_table),
+            HINT = 'If this transaction has created or sharded the table, commit that first.';
     END IF;
     PERFORM synapse.note('orphans', 'on');
 END $$;
