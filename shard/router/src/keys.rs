@@ -25,9 +25,7 @@ pub fn has_key_of_other_use(route: &Route, declared: impl Iterator<Item = u32>) 
     }
     let declared = Vec::from_iter(declared);
     let is_inferred = |at: usize| declared.get(at).is_none_or(|number| INFERRED.contains(number));
-    route
-        .keys
-        .iter()
+    (route.keys.iter().chain(route.sought_keys()))
         .any(|key| matches!(key.value, Value::Parameter(at) if is_inferred(at)))
 }
 

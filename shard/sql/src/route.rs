@@ -105,7 +105,7 @@ pub struct Route {
     pub releases: bool,
     /// Each use of a parameter, counted from 0.
     pub parameters: Vec<usize>,
-    /// Whether a parameter is a key, and is used otherwise too.
+    /// Whether a parameter is a key, or a value by which rows are found, and is used otherwise too.
     pub shares_keys: bool,
     /// Whether the text needs all shards because it has names, and the catalogue is outdated.
     pub is_outdated: bool,
@@ -178,6 +178,11 @@ impl Route {
         Route::of_values(tree, text, Some(tables), None)
     }
 
+    /// The values by which a server can find its rows.
+    pub fn sought_keys(&self) -> impl Iterator<Item = &Key> {
+        (self.located.iter()).flat_map(|located| located.sought.iter().flat_map(|sought| &sought.keys))
+    }
+
     /// Whether the text uses no sharded table, as far as the catalogue knows.
     #[must_use]
     pub fn needs_no_shard(&self) -> bool {
@@ -203,6 +208,7 @@ impl Route {
             let (other, seeking) = Route::read(tree, &values, tables, Some(Seeking::default()));
             route.literals_matter = other.literals_matter;
             route.located = seeking.and_then(|seeking| seeking.located(other)).map(Arc::new);
+            route.shares_keys |= shares_sought_keys(&route);
         }
         route
     }
@@ -319,4 +325,10 @@ fn shares_keys(route: &Route) -> bool {
         }
         None => false,
     })
+}
+
+fn shares_sought_keys(route: &Route) -> bool {
+    let mut used = BTreeSet::new();
+    let shared = BTreeSet::from_iter(route.parameters.iter().filter(|at| !used.insert(**at)));
+    (route.sought_keys()).any(|key| matches!(key.value, Value::Parameter(at) if shared.contains(&at)))
 }
