@@ -1,9 +1,12 @@
 //! The release that has cells. Its own programs make all that the new ones have to open: placement, stored parts,
 //! restore points, tokens, the audit log and the schema `synapse`.
 
+use std::io::Cursor;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 
+use futures_util::SinkExt;
 use synapse_engine_sandbox::PgBin;
 use tokio::process::Command;
 use tokio_postgres::SimpleQueryMessage;
@@ -18,7 +21,8 @@ const ORDER: [&str; 6] = ["b1", "n1", "n2", "b2", "b3", "n3"];
 const ARCHIVERS: [&str; 2] = ["n2", "b1"];
 const TABLES: &str = "CREATE TABLE kinds (kind text PRIMARY KEY);
     CREATE TABLE orders (customer int, id bigserial, kind text REFERENCES kinds, PRIMARY KEY (customer, id),
-                         request uuid UNIQUE)";
+                         request uuid UNIQUE);
+    CREATE TABLE visits (customer int, id bigserial, at timestamptz DEFAULT now(), PRIMARY KEY (customer, id))";
 const CUSTOMERS: i64 = 16;
 const ORDERS: &str = "SELECT concat_ws(' ', count(*), count(DISTINCT id)) FROM orders JOIN kinds USING (kind)";
 const IDS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders";
@@ -76,6 +80,18 @@ impl Cluster {
         );
     }
 
+    /// One `COPY` has a row for each customer. Returns how many times their default has given.
+    async fn copy_visits(&self, node: &str) -> i64 {
+        let client = load::connect(&self.node(node).endpoint_ports()[..1]).await.unwrap();
+        client.batch_execute("DELETE FROM visits").await.unwrap();
+        let lines = String::from_iter((1..=CUSTOMERS).map(|customer| format!("{customer}\n")));
+        let mut sink = pin!(client.copy_in("COPY visits (customer) FROM STDIN").await.unwrap());
+        sink.send(Cursor::new(lines)).await.unwrap();
+        assert_eq!(sink.finish().await.unwrap(), CUSTOMERS.unsigned_abs(), "{node}");
+        let times = client.query_one("SELECT count(DISTINCT at) FROM visits", &[]).await;
+        times.unwrap().get(0)
+    }
+
     /// Moves the shards of these customers, and checks that their orders have arrived.
     async fn move_customers(&self, synapsectl: &Path, customers: &str, cell: &str, node: &str) {
         let shards = format!(
@@ -124,7 +140,7 @@ async fn two_cells() -> Cluster {
         .command(&synapsectl, "n1", "cell add b --capacity 0 --confirm")
         .await;
     let distribute = "SELECT synapse.reference_table('kinds'), synapse.shard_table('orders', 'customer'), \
-                             synapse.shard_table('paid', 'id')";
+                             synapse.shard_table('visits', 'customer'), synapse.shard_table('paid', 'id')";
     cluster
         .through("n1", &format!("{TABLES}; {}; {distribute}", load::TABLE))
         .await;
@@ -158,6 +174,7 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
         cluster.until("a unique key gets its triggers", is_checked).await;
         for through in [node, ORDER[(at + 1) % ORDER.len()]] {
             cluster.order(through, &mut orders).await;
+            assert!(cluster.copy_visits(through).await <= 2, "{through}");
         }
         cluster
             .through(node, &format!("ALTER TABLE orders ADD {node} int DEFAULT 1"))
@@ -168,6 +185,7 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
     }
     cluster.move_customers(&new, "1,2,3", "main", "n3").await;
     cluster.order("b1", &mut orders).await;
+    assert_eq!(cluster.copy_visits("b1").await, 1);
     let paid = format!("{} 0", 2 * load.stop().await);
     let sums = cluster
         .through("n1", "SELECT concat_ws(' ', count(*), sum(id)) FROM paid")

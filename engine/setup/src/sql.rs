@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 35] = [
+const SHARDS: [&str; 36] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -80,6 +80,7 @@ const SHARDS: [&str; 35] = [
     include_str!("../sql/shard/sizes.sql"),
     include_str!("../sql/shard/views.sql"),
     include_str!("../sql/shard/spool.sql"),
+    include_str!("../sql/shard/defaults.sql"),
     include_str!("../sql/shard/forward.sql"),
     include_str!("../sql/shard/fire.sql"),
     include_str!("../sql/shard/clock.sql"),

@@ -46,6 +46,7 @@ pub(crate) fn takes_error(turn: &mut Turn<'_>, error: Response<'_>) -> bool {
         progress.multi_cell,
         progress.copying,
         progress.locating,
+        progress.defaults,
     ) = Default::default();
     if let Some(distributed) = turn.state.distributed() {
         distributed.failed(cell);

@@ -15,7 +15,9 @@ use crate::checks::Check;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
-use crate::{broadcast, claims, departures, each_cell, forwarding, locate, multi_cell, one_cell, search_path, seed};
+use crate::{
+    broadcast, claims, defaults, departures, each_cell, forwarding, locate, multi_cell, one_cell, search_path, seed,
+};
 
 /// How a statement goes on in the present cell.
 pub(crate) enum Routed {
@@ -93,6 +95,10 @@ fn run(
         schema,
     );
     departures::forecast(turn, &route, &values, needs, &decision);
+    let place = |turn: &mut Turn<'_>, target| {
+        one_cell::place(turn, target, needs, verdict)?;
+        defaults::know(turn, verdict, arguments).map_err(Held::from)
+    };
     let placed = match seed::check(turn, &route, decision) {
         Decision::OneCell(Target::Cell(cell)) if !cell.is_main() && ids::are_in_main_only(turn, &route) => {
             return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
@@ -100,10 +106,10 @@ fn run(
         Decision::OneCell(Target::Cell(_) | Target::Unknown) if upserts::of(&route).is_some() => {
             return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY)));
         }
-        Decision::OneCell(target) => one_cell::place(turn, target, needs, verdict).map(|()| Broadcast::None),
+        Decision::OneCell(target) => place(turn, target).map(|()| Broadcast::None),
         Decision::SplitInsert => return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY))),
         Decision::MultiCellQuery => return Ok(Routed::MultiCellQuery),
-        Decision::Broadcast(target, changes) => one_cell::place(turn, target, needs, verdict)
+        Decision::Broadcast(target, changes) => place(turn, target)
             .and_then(|()| broadcast::begin(turn, &route, changes, verdict))
             .and_then(|changes| each_cell::begin(turn, &route, arguments.sql, verdict).map(|()| changes)),
         Decision::EachCell(target) => one_cell::place(turn, target, needs, verdict)
@@ -121,15 +127,18 @@ fn run(
             ..Check::of(route, needs.shards)
         }))),
         Err(Held::Stalled(Stalled)) => Err(Stalled),
-        Err(Held::Refused(problem)) => {
-            turn.binding.drain()?;
-            if demand.is_unreadable() {
-                turn.binding.let_server_read(arguments);
-            }
-            turn.binding.refuse(problem);
-            turn.binding.drain().map(|()| Routed::Whole(None))
-        }
+        Err(Held::Refused(problem)) => refuse(turn, problem, demand.is_unreadable().then_some(arguments)),
     }
+}
+
+/// If the router cannot read a key of these arguments, the server's own error for it comes first.
+fn refuse(turn: &mut Turn<'_>, problem: Problem, unreadable: Option<&Arguments<'_>>) -> Result<Routed, Stalled> {
+    turn.binding.drain()?;
+    if let Some(arguments) = unreadable {
+        turn.binding.let_server_read(arguments);
+    }
+    turn.binding.refuse(problem);
+    turn.binding.drain().map(|()| Routed::Whole(None))
 }
 
 /// Whether a statement may need several cells although its route names none of them.

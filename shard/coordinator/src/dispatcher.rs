@@ -10,13 +10,12 @@ use synapse_shard_relay::{
     Binding, DIVERGED, Direct, Driver, Ended, Exchange, Need, Phase, Problem, Relay, Room, Sent, Stalled, Status, Step,
     rolled_back,
 };
-use synapse_shard_router::Schema;
 use synapse_shard_sql::Redirects;
 
 use crate::broadcast::Framing;
 use crate::claims::Upserted;
 use crate::coordinator::Task;
-use crate::decide::is_utf8;
+use crate::defaults::Asking;
 use crate::distributed::Distributed;
 use crate::locate::{Guesses, Locating};
 use crate::multi_cell::Answered;
@@ -24,7 +23,7 @@ use crate::routing::{EVERYTHING, Isolation, Misroute, Routing, too_late_for_cell
 use crate::search_path::SearchPath;
 use crate::split::Splitting;
 use crate::split::copy::Copying;
-use crate::{answers, first_cell, requests};
+use crate::{answers, defaults, first_cell, requests};
 
 /// By this lock a writer holds commits back, while a read of several cells takes its snapshots.
 const AWAITS_READS: &str = concat!(
@@ -85,6 +84,8 @@ pub(crate) struct Progress {
     pub(crate) copying: Option<Box<Copying>>,
     /// The statement at the cursor, if its rows are looked for.
     pub(crate) locating: Option<Box<Locating>>,
+    /// The statement at the cursor, if a server is asked for its defaults.
+    pub(crate) defaults: Option<Box<Asking>>,
     /// What the coordinator has made of the multi-cell query at the cursor.
     pub(crate) multi_cell: Option<Answered>,
     /// The memory of the rows in the last final query, until the server has them.
@@ -255,7 +256,7 @@ impl Driver for Dispatcher {
         cache: &mut Cache,
     ) -> Sent {
         Turn::of(self, binding).noting_draws(|turn| requests::send(turn, message, following, cache))?;
-        self.progress.locating = None;
+        (self.progress.locating, self.progress.defaults) = (None, None);
         Ok(())
     }
 
@@ -273,6 +274,9 @@ impl Driver for Dispatcher {
 
     fn take_answer(&mut self, binding: &mut Binding<'_>, message: Response<'_>) {
         self.follow(binding.relay);
+        if self.progress.defaults.as_mut().is_some_and(|it| it.hear(message)) {
+            return;
+        }
         match &mut self.progress.splitting {
             Some(splitting) => splitting.hear(message, binding.relay),
             None if self.progress.locating.as_mut().is_some_and(|it| it.hear(message)) => {}
@@ -335,17 +339,23 @@ impl<'a> Turn<'a> {
         self.binding.backend.flush();
     }
 
-    /// The functions that would know only the server in use.
-    pub(crate) fn redirects(&self) -> Redirects {
-        let is_later = self.state.first_branch().is_some_and(|first| first != self.cell());
-        let calls = (Redirects::SETS.with(Redirects::CLOCK, is_later)).with(Redirects::DRAWS, !self.cell().is_main());
-        calls.with(Redirects::DEFAULTS, is_later && self.knows_defaults())
+    /// Whether the transaction has begun in another cell than the one in use.
+    pub(crate) fn is_in_further_cell(&self) -> bool {
+        self.state.first_branch().is_some_and(|first| first != self.cell())
     }
 
-    /// Whether the catalogue's defaults hold for the transaction, and can stand in the client's texts.
-    pub(crate) fn knows_defaults(&self) -> bool {
-        let is_changed = |routing: &Routing| routing.distributed.broadcasting.schema() == Schema::Changed;
-        !self.state.routing.as_deref().is_some_and(is_changed) && is_utf8(self.binding.relay)
+    /// The functions that would know only the server in use.
+    pub(crate) fn redirects(&self) -> Redirects {
+        let is_later = self.is_in_further_cell();
+        let calls = (Redirects::SETS.with(Redirects::CLOCK, is_later)).with(Redirects::DRAWS, !self.cell().is_main());
+        calls.with(Redirects::DEFAULTS, is_later && defaults::is_catalogue_valid(self))
+    }
+
+    /// Tells the relay what to change in the statement at the cursor.
+    pub(crate) fn redirect(&mut self) {
+        let said = self.state.progress.defaults.as_deref().and_then(Asking::answer);
+        self.binding.relay.timed = said.filter(|_| self.is_in_further_cell()).cloned();
+        self.binding.relay.redirects = self.redirects();
     }
 
     /// If the work draws from a sequence, a later `currval` is routed to the same cell.

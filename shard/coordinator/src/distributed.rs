@@ -80,6 +80,8 @@ pub(crate) struct Distributed {
     holds_cursor: bool,
     /// Whether the transaction may have an advisory lock, or a `LOCK` that keeps writers out. Those are in `main`.
     holds_lock: bool,
+    /// Whether the relay has left a branch on a server of version 0.2.0.
+    pub(crate) has_old_server: bool,
     /// Whether it may have locked rows, or taken an advisory lock. A `LOCK` comes before the snapshot, also in a repeat.
     pub(crate) has_locked: bool,
     /// The reference tables on which its statements have taken locks that foreign keys wait for.

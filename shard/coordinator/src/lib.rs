@@ -39,6 +39,7 @@ mod commit;
 mod constraints;
 mod coordinator;
 mod decide;
+mod defaults;
 mod departures;
 mod dispatcher;
 mod distributed;

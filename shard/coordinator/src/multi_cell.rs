@@ -27,7 +27,7 @@ use synapse_shard_classify::{Cache, Control, Effect, SessionEffect, Suspicion, V
 use synapse_shard_map::{Found, Needs, ShardSet};
 use synapse_shard_planner::{Ending, Plan};
 use synapse_shard_relay::{
-    Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Shape, Stalled, Status, effects, inspect,
+    Arguments, Bound, NO_ARGUMENTS, Problem, Results, Room, Sent, Shape, Stalled, Status, effects, inspect,
 };
 use synapse_shard_sql::{Claims, Route};
 
@@ -36,7 +36,7 @@ use crate::coordinator::Task;
 use crate::decide::Routed;
 use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
-use crate::{broadcast, checks, claims, decide, distributed, split};
+use crate::{broadcast, checks, claims, decide, defaults, distributed, split};
 
 /// What comes before and after a query of many gathered rows is planned.
 const PLAN_FOR_ROWS: [&str; 2] = [
@@ -53,8 +53,6 @@ pub(crate) struct Query {
     portal: Option<Box<[u8]>>,
     /// The description by which the client will read its rows.
     shape: Option<Shape>,
-    /// [`Turn::knows_defaults`].
-    knows_defaults: bool,
 }
 
 impl Query {
@@ -77,6 +75,11 @@ impl Query {
                 )
             });
             (verdict.controls).retain(|control| !matches!(control, Control::SetsByCode(_)));
+        }
+        if plan.is_prepared
+            && let Some(route) = &mut Arc::make_mut(&mut self.verdict).route
+        {
+            Arc::make_mut(route).defaults.clone_from(&plan.defaults);
         }
         if (plan.offers_rows || plan.has_new_meanings)
             && let Some(route) = &mut Arc::make_mut(&mut self.verdict).route
@@ -177,6 +180,7 @@ pub(crate) fn begin(
             shards: ShardSet::ALL,
         },
     )?;
+    let verdict = defaults::learn(turn, verdict, &arguments)?;
     let bound = if portal.is_some() {
         arguments.bound
     } else {
@@ -184,10 +188,9 @@ pub(crate) fn begin(
     };
     Err(turn.pause(Task::MultiCellQuery(Query {
         bound: Arguments { bound, ..arguments }.to_bound(),
-        verdict: Arc::clone(verdict),
+        verdict,
         portal: portal.map(Box::from),
         shape,
-        knows_defaults: turn.knows_defaults(),
     })))
 }
 
@@ -286,7 +289,12 @@ impl FinalQuery {
         if self.has_many_rows {
             turn.binding.run(PLAN_FOR_ROWS[0]);
         }
-        turn.binding.bind_instead(portal, &self.bound);
+        // Only now are the defaults behind an `EXECUTE` known.
+        let spelled =
+            (verdict.route.iter()).find_map(|route| defaults::spelled(turn, &route.defaults, &self.bound.sql));
+        let other = (spelled.filter(|sql| *sql != self.bound.sql))
+            .map(|sql| self.bound.with(&String::from_utf8_lossy(&sql), &[], Results::Clients));
+        turn.binding.bind_instead(portal, other.as_ref().unwrap_or(&self.bound));
         if self.has_many_rows {
             turn.binding.run(PLAN_FOR_ROWS[1]);
         }

@@ -87,9 +87,9 @@ fn place_in(turn: &mut Turn<'_>, own: Option<CellName>, needs: Needs, verdict: O
         (None, _) => return Err(shards_have_moved().into()),
     };
     let first = first.unwrap_or(here);
-    if cell != first && verdict.is_some_and(changes_session) {
+    if let Some(why) = verdict.filter(|_| cell != first).and_then(why_in_first_cell) {
         if !can_start_over || turn.routing().has_moved_session {
-            return Err(cannot_leave(cell, first).into());
+            return Err(cannot_leave(cell, first, why).into());
         }
         turn.binding.drain()?;
         turn.routing().has_moved_session = true;
@@ -223,11 +223,21 @@ pub(crate) fn reads_last_value(verdict: &Verdict) -> bool {
     has(&SessionEffect::LastValue) && !has(&SessionEffect::Draws)
 }
 
-fn cannot_leave(wanted: CellName, first: CellName) -> Problem {
-    Problem::new(
-        "0A000",
-        format!("the statement needs cell {wanted}, and the session is in cell {first}"),
-    )
-    .detail("The statement or its code changes a setting, or leaves state in its session.")
-    .hint("Do that in a statement without tables, or in a transaction of its own.")
+/// Why a statement has to run in the first cell of its transaction, and the way out if it cannot.
+fn why_in_first_cell(verdict: &Verdict) -> Option<[&'static str; 2]> {
+    if changes_session(verdict) {
+        return Some([
+            "The statement or its code changes a setting, or leaves state in its session.",
+            "Do that in a statement without tables, or in a transaction of its own.",
+        ]);
+    }
+    verdict.route.iter().any(|it| it.needs_first_cell).then_some([
+        "The schema change reads the clock, and only that cell has the transaction's time.",
+        "Make it the first statement of its transaction.",
+    ])
+}
+
+fn cannot_leave(wanted: CellName, first: CellName, [why, hint]: [&str; 2]) -> Problem {
+    let what = format!("the statement needs cell {wanted}, and the session is in cell {first}");
+    Problem::new("0A000", what).detail(why).hint(hint)
 }

@@ -41,7 +41,7 @@ pub(crate) fn send(turn: &mut Turn<'_>, message: Request<'_>, following: &[u8], 
     {
         find_branch(turn, message, first_branch, cache)?;
     }
-    turn.binding.relay.redirects = turn.redirects();
+    turn.redirect();
     broadcast::before_parse(turn, message, following, cache)?;
     match message.tag {
         FromClient::Query if first.len() + 1 == message.body.len() => query(turn, first, cache),

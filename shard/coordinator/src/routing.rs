@@ -150,7 +150,10 @@ impl Routing {
                 "the transaction has begun in another cell than that of its shard key",
             )
             .detail("It was repeated there, and gave other results than the client has seen.")
-            .hint("Begin it with a statement that has the shard key.")
+            .hint(match self.has_moved_session {
+                true => "Begin it with the statement that has failed.",
+                false => "Begin it with a statement that has the shard key.",
+            })
         })
     }
 }

@@ -27,7 +27,7 @@ use crate::claims::OnConflict;
 use crate::coordinator::Task;
 use crate::decide::{Held, values_of};
 use crate::dispatcher::Turn;
-use crate::{checks, claims, distributed, one_cell};
+use crate::{checks, claims, defaults, distributed, one_cell};
 use fragments::{Fragment, Portions};
 
 /// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
@@ -254,13 +254,17 @@ impl Splitting {
             upserts::begin_in_cell(self, turn)?;
         }
         if let Some(fragment) = self.fragments.get(self.sent) {
+            self.go_to(turn, fragment.shards)?;
+            defaults::know(turn, Some(&self.verdict), &self.arguments(&self.sql))?;
             self.begin_fragment(turn, fragment.shards, self.on_conflict(fragment))?;
             let columns = if turn.exchange().is_in_query() && self.sent == 0 {
                 Columns::Shown
             } else {
                 Columns::Hidden
             };
-            turn.binding.run_instead(&self.arguments(&fragment.sql), columns);
+            let spelled = defaults::spelled(turn, &self.route().defaults, &fragment.sql);
+            let sql = spelled.as_ref().unwrap_or(&fragment.sql);
+            turn.binding.run_instead(&self.arguments(sql), columns);
             // There can be a fragment for each row, and each is a step of the statement itself.
             (self.sent, turn.exchange().detours) = (self.sent + 1, 0);
             return Err(Stalled);
@@ -381,7 +385,7 @@ pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64
     };
     let is_copy = splitting.split().source == RowSource::Copy;
     let sent = match splitting.step {
-        _ if is_copy => copy::step(turn, &splitting),
+        _ if is_copy => copy::step(turn, &mut splitting),
         SplitStep::Answered => Ok(()),
         SplitStep::Bound
         | SplitStep::Described

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synapse_shard_sql::Route;
+use synapse_shard_sql::{Defaults, Route};
 
 use crate::place::Site;
 use crate::print::Form;
@@ -187,6 +187,8 @@ pub struct Plan {
     pub is_unproven: bool,
     /// Whether the statement is an `EXECUTE`, whose own text says nothing of what it does.
     pub is_prepared: bool,
+    /// The defaults of the statement behind that, if it writes in several cells.
+    pub defaults: Defaults,
     /// If the client has asked for that.
     pub explain: Option<Explain>,
     /// What has prevented a better strategy.

@@ -5,7 +5,7 @@ mod with;
 use std::sync::Arc;
 
 use pg_raw_parse::Node;
-use synapse_shard_sql::{Obstacle, Route, Tables, Text};
+use synapse_shard_sql::{Defaults, Obstacle, Route, Tables, Text};
 
 use crate::admission::{require_equal_copies, require_temporary};
 use crate::expand::{spelled_out, with_own_query, without_views};
@@ -100,9 +100,11 @@ impl Context<'_> {
         };
         let writes_early = plan.fragments.iter().any(|fragment| fragment.work == Work::Writes);
         // The relay has not seen the text behind an `EXECUTE`.
-        if is_prepared && (plan.ending == Ending::Write || writes_early) {
-            route_of(&sql, self.tables)?.indivisible.map_or(Ok(()), Err)?;
-        }
+        let route = match is_prepared && (plan.ending == Ending::Write || writes_early) {
+            true => route_of(&sql, self.tables)?,
+            false => Route::default(),
+        };
+        route.indivisible.map_or(Ok(()), Err)?;
         let what = "EXPLAIN ANALYZE needs several cells, and would run a WITH query twice that writes";
         require(!writes_early || !explain.as_ref().is_some_and(|it| it.analyzes), what)
             .map_err(|refusal| refusal.hint("Leave out ANALYZE."))?;
@@ -110,6 +112,7 @@ impl Context<'_> {
             query: own_query(&sql)?,
             needs_main: plan.needs_main || is_staged,
             is_prepared,
+            defaults: route.defaults,
             explain,
             ..plan
         })
@@ -201,6 +204,7 @@ impl Plan {
             is_write: false,
             is_unproven: false,
             is_prepared: false,
+            defaults: Defaults::default(),
             explain: None,
             reasons: Vec::new(),
             rules: Vec::new(),

@@ -2,7 +2,7 @@
 
 use synapse_shard_buffers::{Share, append, remove};
 use synapse_shard_classify::{Cache, Lexing, LongText};
-use synapse_shard_sql::Redirects;
+use synapse_shard_sql::{Redirects, TimedTables};
 
 use crate::backend::Taint;
 use crate::defaults::Defaults;
@@ -87,6 +87,8 @@ pub struct Relay {
     pub with_commit: &'static str,
     /// The calls of the client's next statement that go to the schema `synapse`.
     pub redirects: Redirects,
+    /// What a server has said about its defaults. That takes the place of what its route has.
+    pub timed: Option<TimedTables>,
     pub(crate) ended: Ended,
 }
 

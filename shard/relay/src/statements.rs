@@ -49,9 +49,11 @@ fn server_name<'a>(binding: &Binding<'_>, name: &'a [u8], id: u128, redirects: u
 }
 
 /// The calls of a statement that go to the schema `synapse` on this connection, if any do.
-fn redirects_of<'a>(relay: &Relay, verdict: &'a Verdict) -> Option<(Redirects, &'a TimedTables)> {
-    let route = verdict.route.as_ref()?;
-    Some((relay.redirects.among(route.redirects), &route.timed)).filter(|(calls, _)| *calls != Redirects::NONE)
+fn redirects_of<'a>(relay: &'a Relay, verdict: &'a Verdict) -> Option<(Redirects, &'a TimedTables)> {
+    let (route, said) = (verdict.route.as_ref()?, relay.timed.as_ref());
+    let calls = relay.redirects.among(route.redirects);
+    let calls = calls.with(Redirects::DEFAULTS, said.is_some_and(|timed| !timed.is_empty()));
+    (calls != Redirects::NONE).then_some((calls, said.unwrap_or(&route.defaults.timed)))
 }
 
 /// The text with those calls.

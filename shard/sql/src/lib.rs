@@ -55,7 +55,9 @@ pub use names::{SIZE_COLUMNS, SIZE_FUNCTIONS};
 pub use new_keys::NewKeys;
 pub use obstacle::{CHANGED, IMPLICIT, Obstacle, POLICY};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
-pub use redirects::{Moments, Redirected, Redirects, Timed, TimedColumns, TimedTables};
+pub use redirects::{
+    Defaults, Moments, Redirected, Redirects, Target, Timed, TimedColumns, TimedTable, TimedTables, hidden_widths,
+};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
 pub use script::{STAGE_ROWS, Script, ScriptNeed, ScriptStep, StepRole, StepTag};

@@ -90,6 +90,7 @@ impl Router<'_> {
         self.route.redirects = self.route.redirects.with(Redirects::of(node), true);
         if let Some((relation, events)) = Events::of(node) {
             self.writes(Some(relation), events);
+            self.route.defaults.note(node, self.tables);
         }
         match node {
             Node::InsertStmt(insert) => {
@@ -167,11 +168,6 @@ impl Router<'_> {
             self.broadcasts(Broadcast::Rows, table.relname().unwrap_or_default());
         }
         self.runs_writes(relation, events);
-        let name = relation.map(|it| [it.schemaname(), it.relname()]).unwrap_or_default();
-        if let Some(columns) = self.tables.timed(name[0], name[1].unwrap_or_default()) {
-            self.route.timed.push((name.map(|it| it.map(String::from)), columns));
-            self.route.redirects = self.route.redirects.with(Redirects::DEFAULTS, true);
-        }
     }
 
     pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>, events: Events) {

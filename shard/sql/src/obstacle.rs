@@ -109,10 +109,9 @@ impl Obstacle {
             Obstacle::Mixed(_) => "One call runs in one cell, and only main can do the second. Give that work to an AFTER trigger \
                 of the sharded table, or to another statement of the same transaction."
                 .to_owned(),
-            Obstacle::Copy(_) => {
-                "Use a lone COPY FROM STDIN without the option DEFAULT, or COPY (SELECT ... WHERE key = value) TO."
-                    .to_owned()
-            }
+            Obstacle::Copy(_) => "Use a lone COPY FROM STDIN without the option DEFAULT, or COPY (SELECT ... WHERE key = value) TO. \
+                If each cell has its own range of ids, the data needs the shard key."
+                .to_owned(),
             Obstacle::Upsert(_, key) => format!(
                 "Name a unique key with {key} after ON CONFLICT. If equal values always come with the same {key}, \
                  say so: shard the table again with --per-cell, or per_cell => true in SQL."

@@ -2,15 +2,19 @@
 //! same names. So the columns of its result keep theirs.
 
 mod defaults;
+mod identifiers;
 mod moments;
+mod targets;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
-pub use defaults::{Timed, TimedColumns, TimedTables};
+pub use defaults::{Timed, TimedColumns, TimedTable, TimedTables, hidden_widths};
 pub use moments::Moments;
 use pg_raw_parse::Node;
 use pg_raw_parse::raw::SQLValueFunctionOp as Op;
+pub(crate) use targets::fills_rows_from_clock;
+pub use targets::{Defaults, Target};
 
 use crate::tokens;
 use crate::tree::function_name;
@@ -106,7 +110,7 @@ impl Redirects {
     }
 
     /// The text with the calls of the schema `synapse`. It must be one that the grammar has read, and `tables` are those of
-    /// its [route](crate::Route::timed).
+    /// its [route](crate::Defaults::timed).
     #[must_use]
     pub fn apply(self, sql: &[u8], tables: &TimedTables) -> Redirected {
         let all = tokens(sql).unwrap_or_default();

@@ -15,8 +15,8 @@ use crate::split::Split;
 use crate::statements::{Does, Router};
 use crate::tree::offset;
 use crate::{
-    Broadcast, ByName, Claims, ForwardedTriggers, Key, Located, NewKeys, Obstacle, Redirects, Script, Seed, Tables,
-    Text, TimedTables, Upsert, Value, Variables,
+    Broadcast, ByName, Claims, Defaults, ForwardedTriggers, Key, Located, NewKeys, Obstacle, Redirects, Script, Seed,
+    Tables, Text, Upsert, Value, Variables,
 };
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -77,8 +77,10 @@ pub struct Route {
     pub seed: Seed,
     /// The functions that the text calls, and that know only their own server.
     pub redirects: Redirects,
-    /// The tables that it writes, and whose defaults call such a function.
-    pub timed: TimedTables,
+    /// The defaults that it uses, which may call such a function too.
+    pub defaults: Defaults,
+    /// Whether it reads the clock, and cannot be redirected because it changes the schema.
+    pub needs_first_cell: bool,
     /// The unique keys for whose new values the other cells have to search.
     pub claims: Claims,
     /// Its `ON CONFLICT`, if the row that this meets can lie in another cell.
@@ -275,13 +277,8 @@ impl Route {
             router.route.claims = Claims::All;
         }
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
-        // A schema change would store the other calls.
-        let known = (Redirects::CLOCK.with(Redirects::DEFAULTS, true))
-            .with(Redirects::DRAWS, lends)
-            .with(Redirects::SETS, lends);
-        let known = Redirects::NONE.with(known, router.route.broadcast < Broadcast::Block);
+        router.route.settle_redirects(lends);
         let route = Route {
-            redirects: router.route.redirects.among(known),
             split: only.and_then(|statement| router.split(statement)),
             crossing: only.and_then(Crossing::of),
             asks_size: router.route.asks_size && matches!(only, Some(Node::SelectStmt(_))),
@@ -294,6 +291,20 @@ impl Route {
             ..router.route
         };
         (route, router.seeking)
+    }
+
+    /// Keeps those that an endpoint can apply. A schema change would store the other calls.
+    fn settle_redirects(&mut self, lends: bool) {
+        if self.broadcast >= Broadcast::Block {
+            let calls_clock = self.redirects.among(Redirects::CLOCK) != Redirects::NONE;
+            self.needs_first_cell = calls_clock || !self.defaults.timed.is_empty();
+            (self.redirects, self.defaults) = Default::default();
+        }
+        let known = Redirects::CLOCK
+            .with(Redirects::DRAWS, lends)
+            .with(Redirects::SETS, lends);
+        let has_times = !self.defaults.timed.is_empty() && !self.defaults.are_unknown;
+        self.redirects = self.redirects.among(known).with(Redirects::DEFAULTS, has_times);
     }
 
     /// The route of a text that may do anything.

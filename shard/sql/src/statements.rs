@@ -7,9 +7,10 @@ use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind};
 use crate::broadcast::{is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
 use crate::located::Seeking;
+use crate::redirects::fills_rows_from_clock;
 use crate::tables::Resolved;
 use crate::tree::{is_temporary, with_clause};
-use crate::{Broadcast, Claims, Distribution, Events, Obstacle, Route, Tables};
+use crate::{Broadcast, Claims, Distribution, Events, Obstacle, Redirects, Route, Tables};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
@@ -192,6 +193,13 @@ impl<'a> Router<'a> {
                 self.has_names = true;
                 self.needs_main("a temporary table");
             }
+            Node::AlterTableStmt(alter) => {
+                self.route.redirects = self
+                    .route
+                    .redirects
+                    .with(Redirects::CLOCK, fills_rows_from_clock(alter));
+                self.broadcasts(Broadcast::Schema, "a schema change");
+            }
             _ => self.broadcasts(Broadcast::Schema, "a schema change"),
         }
     }
@@ -235,6 +243,7 @@ impl<'a> Router<'a> {
         }
         self.writes(copy.relation().filter(|_| copy.is_from), Events::INSERT);
         self.claims_copied(copy);
+        self.route.defaults.note_copy(copy, self.tables);
         self.query(copy.where_clause());
         self.query(copy.query());
     }

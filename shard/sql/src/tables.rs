@@ -377,13 +377,19 @@ impl Tables {
         matches!(self.meaning(relation), Resolved::Sharded(table, _) if table.is_child())
     }
 
-    /// `None` unless all tables that this name can mean are alike.
+    /// `None` if no default behind this name reads the clock. Without columns if only a server knows: the name may mean a view, or
+    /// tables that differ.
     pub(crate) fn timed(&self, schema: Option<&str>, name: &str) -> Option<TimedColumns> {
-        let is_meant = |(schemas, _): &&(Vec<String>, _)| match schema {
-            Some(schema) => schemas.iter().any(|it| it == schema),
-            None => schemas.len() == self.named(None, name).len(),
-        };
-        self.timed.0.get(name)?.iter().find(is_meant).map(|(_, it)| it.clone())
+        let all = self.named(schema, name);
+        if all.iter().any(|relation| relation.distribution == Distribution::View) {
+            return Some(TimedColumns::default());
+        }
+        let is_meant = |(schemas, _): &&(Vec<String>, _)| schema.is_none_or(|it| schemas.iter().any(|its| its == it));
+        let (schemas, columns) = self.timed.0.get(name)?.iter().find(is_meant)?;
+        Some(match schema.is_some() || schemas.len() == all.len() {
+            true => columns.clone(),
+            false => TimedColumns::default(),
+        })
     }
 
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {

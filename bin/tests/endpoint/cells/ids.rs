@@ -49,9 +49,17 @@ pub(super) async fn three_cells(tables: &str, shard: &str) -> Cluster {
 
 #[tokio::test]
 async fn three_cells_give_the_ids_and_the_time_of_one_server() {
-    let cluster = three_cells(&format!("{TABLES}; GRANT SELECT, INSERT ON note TO clerk"), SHARD).await;
+    let tables = format!(
+        "{TABLES}; {}; GRANT SELECT, INSERT ON note TO clerk",
+        include_str!("defaults.sql")
+    );
+    let shard = format!(
+        "{SHARD}; SELECT synapse.shard_table(it, 'org') FROM unnest('{{source, kept, post, zeit, invoice}}'::regclass[]) AS it"
+    );
+    let cluster = three_cells(&tables, &shard).await;
     let mut wrong = transcript(&cluster, include_str!("ids.txt")).await;
     wrong.extend(transcript(&cluster, include_str!("clock.txt")).await);
+    wrong.extend(transcript(&cluster, include_str!("defaults.txt")).await);
     wrong.extend(transcript(&cluster, include_str!("spool.txt")).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     cases!(

@@ -132,9 +132,12 @@ DECLARE
     d         integer[] := s.depths;
     v_text    text := s.text;
     v_varies  boolean := p_tag = 'ALTER TABLE' AND s.shape ~ ' default ' AND synapse.varies(s);
+    v_timed   boolean := CASE WHEN p_tag = 'ALTER TABLE' AND s.shape ~ ' (using|default) '
+                              THEN synapse.other_cells() <> '{}' END;
     v_part    oid := p_table;
     v_columns name[] := '{}';
     v_kept    record;
+    v_time    record;
     v_new     text;
     v_last    integer;
 BEGIN
@@ -143,6 +146,14 @@ BEGIN
     END IF;
     -- From the end, so that the places of earlier words stay true.
     FOR i IN REVERSE cardinality(w) .. 2 LOOP
+        IF v_timed THEN
+            v_time := synapse.time_of_rewrite(s, i, p_table);
+            IF v_time.spelling IS NOT NULL THEN
+                v_text := overlay(v_text PLACING ' ' || v_time.spelling
+                                  FROM s.starts[i] FOR s.starts[v_time.last + 1] - s.starts[i]);
+                v_columns := v_columns || ARRAY(SELECT synapse.bare(unnest(w)) WHERE v_time.is_default);
+            END IF;
+        END IF;
         CONTINUE WHEN d[i] > 0;
         v_new := NULL;
         v_last := i;

@@ -25,6 +25,8 @@ GRANT EXECUTE ON FUNCTION synapse.nextval, synapse.setval, synapse.before_draw, 
     synapse.keeps_draw, synapse.draw_again, synapse.spell_default, synapse.next_values, synapse.next_identities,
     synapse.announce_setval, synapse.order_draws, synapse.retimed(timestamptz, integer),
     synapse.retimed(timestamp, integer), synapse.has_own_time, synapse.times_to_put TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.is_timed, synapse.timed_columns, synapse.timed_columns_in_hex,
+    synapse.width_of_source TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.claim, synapse.take_claims, synapse.search_claims, synapse.await_all_parts,
     synapse.miss_rows, synapse.key_of_policies, synapse.begin_upsert, synapse.is_not_upserted,
     synapse.note_deleted, synapse.common_commits TO PUBLIC;

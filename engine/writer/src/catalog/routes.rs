@@ -53,17 +53,17 @@ const NUMBERED: &str = "SELECT DISTINCT relname::text, nspname::text, attname::t
     FROM synapse.numbered_shards s JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
     JOIN pg_type t ON t.oid = (SELECT atttypid FROM pg_attribute a WHERE (attrelid, a.attnum) = (relation, s.attnum)) \
     WHERE NOT is_key ORDER BY 1, 2, 5";
-/// The functions are `now` and `transaction_timestamp`. A role with rights to single columns may have none to such a one.
+/// If roles have rights to single columns, the endpoint has to ask for each.
 const TIMED: &str = r"
-    SELECT relname::text, array_agg(nspname::text), names, defaults
+    SELECT relname::text, array_agg(nspname::text), CASE WHEN has_grants THEN '{}' ELSE names END, defaults
       FROM (SELECT relname, relnamespace, array_agg(attname::text ORDER BY attnum) AS names,
-                   array_agg(CASE WHEN is_timed THEN pg_get_expr(tree, 0) END ORDER BY attnum) AS defaults
+                   array_agg(CASE WHEN is_timed THEN pg_get_expr(tree, 0) END ORDER BY attnum) AS defaults,
+                   bool_or(attacl::text ~ '=[^/]*a') AS has_grants
               FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
               JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
-                   coalesce(adbin, typdefaultbin) AS tree,
-                   LATERAL (SELECT tree::text ~ ':funcid (1299|2647) |SQLVALUEFUNCTION :op [0-8] ') AS its (is_timed)
-             WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relhasrules
-             GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed) AND bool_and(attacl::text !~ '=[^/]*a' IS NOT FALSE)) AS timed
+                   coalesce(adbin, typdefaultbin) AS tree, synapse.is_timed(tree::text)
+             WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'
+             GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed)) AS timed
       JOIN pg_namespace n ON n.oid = relnamespace AND nspname <> 'synapse' GROUP BY 1, 3, 4";
 /// The key of one partition counts for the tables above it. A trigger in PL/pgSQL is believed if its source gives none of the key's columns a value.
 const CHECKED_KEYS: &str = r"

@@ -45,8 +45,10 @@ pub(crate) enum Begin {
 pub(crate) fn park(turn: &mut Turn<'_>) {
     let (cell, binding) = (turn.cell(), &mut turn.binding);
     binding.relay.transaction.is_bound_elsewhere = binding.is_bound();
+    let is_old = !turn.state.server.shows_placement;
     let routing = turn.state.routing();
     let distributed = &mut routing.distributed;
+    distributed.has_old_server |= is_old;
     let holds_cursor = *distributed.first.get_or_insert(cell) == cell && distributed.holds_cursor;
     // The session may have taken a lock in an earlier transaction.
     let holds_lock = cell.is_main() && (distributed.holds_lock || binding.backend.is_pinned());

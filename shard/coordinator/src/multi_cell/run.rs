@@ -14,7 +14,6 @@ use synapse_shard_sql::{Crossing, Redirects};
 use crate::answers::{WRONG_CELL, row_of_another_cell};
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
-use crate::broadcast;
 use crate::broadcast::LOCK_BROADCASTS;
 use crate::dispatcher::Turn;
 use crate::distributed::sync::Begin;
@@ -22,6 +21,7 @@ use crate::distributed::{changes_session, sync};
 use crate::multi_cell::{Answered, FinalQuery, Query, Reads, explain, plans, short, snapshots, stages, stream};
 use crate::port::{Access, Cells, Connection, Counted, Host};
 use crate::routing::Isolation;
+use crate::{broadcast, defaults};
 
 /// One run of a statement.
 pub(super) struct Run {
@@ -43,8 +43,9 @@ impl Run {
         let further = Vec::from_iter(printed.parameters.iter().map(|column| self.gathered.get(*column)));
         // A plan for any rows would not suit many.
         let key = self.kept.filter(|_| !self.gathered.are_many());
-        let route = (self.query.verdict.route.as_ref()).filter(|it| self.query.knows_defaults && !it.timed.is_empty());
-        let timed = route.map(|route| Redirects::DEFAULTS.apply(printed.sql.as_bytes(), &route.timed).sql);
+        let tables = self.query.verdict.route.as_ref().map(|route| &route.defaults.timed);
+        let timed = (tables.filter(|tables| !tables.is_empty()))
+            .map(|tables| Redirects::DEFAULTS.apply(printed.sql.as_bytes(), tables).sql);
         let sql = timed
             .as_deref()
             .map_or(Cow::from(&printed.sql), String::from_utf8_lossy);
@@ -251,6 +252,7 @@ async fn answer(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result
         let what = "the statement runs in several cells, and it or its code changes the session";
         return Err(refused(what, "Do that in a statement without tables."));
     }
+    defaults::require_known(&branches.turn(), &plan.defaults).map_err(Failure::Refused)?;
     if let Some(strategy) = plan.strategy() {
         branches.host.count(Counted::MultiCellQuery(strategy));
     }

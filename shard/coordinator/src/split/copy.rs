@@ -15,12 +15,12 @@ use synapse_shard_sql::Spool;
 use crate::answers::{WRONG_CELL, refused_row};
 use crate::branches::Branches;
 use crate::branches::ask::{Cancel, Failure, Until, all_or_worst, refusal};
-use crate::claims;
 use crate::coordinator::Task;
 use crate::dispatcher::{Dispatcher, Turn};
 use crate::distributed::sync;
 use crate::port::{Cells, Connection};
 use crate::split::{Splitting, by_cells, cannot_divide, cell_of, ids};
+use crate::{claims, defaults};
 use spool::Readers;
 
 /// The other branches get the data in pieces of this size.
@@ -68,13 +68,18 @@ struct Texts {
 
 impl Texts {
     /// The branch in use is the first of `takers`. It also takes the rows that have no shard.
-    fn of(splitting: &Splitting, takers: &[(CellName, ShardSet)], clock: CellName) -> Option<Self> {
+    fn of(
+        splitting: &Splitting,
+        takers: &[(CellName, ShardSet)],
+        spool: Option<&Spool>,
+        clock: CellName,
+    ) -> Option<Self> {
         let (split, sql) = (splitting.split(), &splitting.sql);
         let own = split.filtered(sql, &(ShardSet::ALL - takers[0].1).bits(), true)?;
         let filtered =
             |(cell, shards): &(CellName, ShardSet)| Some((*cell, split.filtered(sql, &shards.bits(), false)?));
         let others = takers[1..].iter().map(filtered).collect::<Option<Vec<_>>>()?;
-        let Some(spool) = &split.spool else {
+        let Some(spool) = spool else {
             let (others, readers) = (others.into_iter().map(as_text).collect::<Option<_>>()?, None);
             return Some(Texts { own, others, readers });
         };
@@ -93,8 +98,9 @@ fn as_text((cell, sql): (CellName, Vec<u8>)) -> Option<(CellName, String)> {
 }
 
 /// Begins the `COPY` of the branch in use, once the others have begun theirs.
-pub(super) fn step(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
+pub(super) fn step(turn: &mut Turn<'_>, splitting: &mut Splitting) -> Sent {
     let Some(copying) = &mut turn.state.progress.copying else {
+        splitting.verdict = defaults::learn(turn, &splitting.verdict, &splitting.arguments(&splitting.sql))?;
         return enter_all(turn, splitting);
     };
     copying.is_query = turn.binding.relay.exchange.is_in_query();
@@ -120,9 +126,14 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
             Some(_) | None => return splitting.begin_fragment(turn, shards, None).and(Err(Stalled)),
         }
     }
-    let mut clock = CellName::MAIN;
-    if let Some(spool) = &split.spool {
+    // A server of version 0.2.0 has no spool.
+    let is_mixed = turn.distributed().has_old_server || !turn.state.server.shows_placement;
+    let (spool, mut clock) = (split.spool.as_ref().filter(|it| it.draws || !is_mixed), CellName::MAIN);
+    if let Some(spool) = spool {
         ids::go_to_main(turn, &splitting.verdict)?;
+        if let Some(column) = spool.drawn_time.as_ref().filter(|_| turn.is_in_further_cell()) {
+            return turn.binding.refuse_statement(defaults::cannot_time_copy(column));
+        }
         if !entered[0].0.is_main() {
             entered.insert(0, (CellName::MAIN, ShardSet::EMPTY));
         }
@@ -138,14 +149,14 @@ fn enter_all(turn: &mut Turn<'_>, splitting: &Splitting) -> Sent {
     } else if entered[0].0 != turn.cell() {
         return splitting.enter(turn, cells[0]).and(Err(Stalled));
     }
-    let Some(Texts { own, others, readers }) = Texts::of(splitting, &entered, clock) else {
+    let Some(Texts { own, others, readers }) = Texts::of(splitting, &entered, spool, clock) else {
         return turn.binding.refuse_statement(cannot_divide());
     };
     for (cell, _) in &others {
         turn.distributed().writes_in(*cell);
     }
     splitting.begin_fragment(turn, entered[0].1, None)?;
-    if let Some(spool) = &split.spool {
+    if let Some(spool) = spool {
         turn.binding.run(&spool.begin(split));
     }
     turn.state.progress.copying = Some(Box::new(Copying {

@@ -69,8 +69,7 @@ impl Splitting {
             Portions::Cells | Portions::Rows => (0..cells.len()).map(of_cell).collect(),
         };
         let rows = self.split().rows(&self.sql);
-        let fragment =
-            |(numbers, at): (Vec<usize>, usize)| self.fragment(turn, rows.as_ref(), (numbers, cells[at]), at == 0);
+        let fragment = |(numbers, at): (Vec<usize>, usize)| self.fragment(rows.as_ref(), (numbers, cells[at]), at == 0);
         (parts.into_iter().map(fragment).collect::<Option<_>>()).ok_or_else(cannot_divide)
     }
 
@@ -90,7 +89,6 @@ impl Splitting {
     /// The statement with these rows, which have these shards. The first cell takes all rows that no other takes.
     pub(super) fn fragment(
         &self,
-        turn: &Turn<'_>,
         rows: Option<&InsertRows<'_>>,
         (numbers, shards): (Vec<usize>, ShardSet),
         is_first: bool,
@@ -122,9 +120,8 @@ impl Splitting {
             true => split.once_for_each_row(&sql)?,
             false => sql,
         };
-        let allowed = Redirects::CALLS.with(Redirects::DEFAULTS, turn.knows_defaults());
         Some(Fragment {
-            sql: route.redirects.among(allowed).apply(&sql, &route.timed).sql,
+            sql: route.redirects.among(Redirects::CALLS).apply(&sql, &Vec::new()).sql,
             rows: numbers,
             returned: Vec::new(),
             count: 0,

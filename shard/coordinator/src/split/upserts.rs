@@ -68,7 +68,7 @@ pub(super) fn settle(splitting: &mut Splitting, turn: &mut Turn<'_>) -> Sent {
     };
     let of_values = splitting.split().rows(&splitting.sql);
     let fragment = |(rows, shards, meetings): (&[usize], _, _)| {
-        let fragment = splitting.fragment(turn, of_values.as_ref(), (rows.to_vec(), shards), false)?;
+        let fragment = splitting.fragment(of_values.as_ref(), (rows.to_vec(), shards), false)?;
         Some(Fragment { meetings, ..fragment })
     };
     let Some(next) = next.into_iter().map(fragment).collect::<Option<Vec<_>>>() else {

@@ -1,4 +1,4 @@
-use super::{Moments, Redirects};
+use super::{Moments, Redirects, TimedTable, TimedTables, hidden_widths};
 
 fn rewritten(value: &str) -> String {
     let text = Redirects::CLOCK
@@ -128,27 +128,68 @@ fn only_the_wanted_calls_change_and_positions_stay_those_of_the_client() {
     assert_eq!(&text[redirected.offset(sql.rfind("SELECT").unwrap())..], "SELECT 2");
 }
 
+fn timed_table(width: Option<usize>) -> TimedTables {
+    let columns = [("k", None), ("At", Some("CURRENT_DATE".to_owned())), ("n", None)];
+    let columns = Vec::from(columns.map(|(name, default)| (name.to_owned(), default))).into();
+    let name = [None, Some("t".to_owned())];
+    vec![TimedTable { name, columns, width }]
+}
+
+/// `[…]` is added, and `?` stands for the default.
+fn assert_spelled(wanted: &str, tables: &TimedTables) {
+    let sent = String::from_iter(wanted.split(['[', ']']).step_by(2)).replace('?', "DEFAULT");
+    let wanted = wanted.replace(['[', ']'], "").replace('?', "(synapse.current_date())");
+    let got = Redirects::DEFAULTS.apply(sent.as_bytes(), tables).sql;
+    assert_eq!(String::from_utf8(got).unwrap(), wanted);
+}
+
 #[test]
 fn a_write_spells_out_each_default_that_reads_the_clock() {
-    let columns = [("k", None), ("At", Some("CURRENT_DATE".to_owned())), ("n", None)];
-    let columns = Vec::from(columns.map(|(name, default)| (name.to_owned(), default)));
-    let tables = vec![([None, Some("t".to_owned())], columns.into())];
-    // `[…]` is added, and `?` stands for the default.
+    let tables = timed_table(None);
     for wanted in [
         "INSERT INTO t (k[, \"At\"]) VALUES (1[, ?]), (2[, ?]) ON CONFLICT (k) DO UPDATE SET n = DEFAULT RETURNING *",
         "insert into T as u [(\"k\", \"At\") ]OVERRIDING SYSTEM VALUE values (1[, ?]); SELECT 1",
-        "INSERT INTO t VALUES (1, ?), (2, '2020-01-01'); UPDATE t SET n = DEFAULT, \"At\" = ?",
+        "INSERT INTO t VALUES (1, ?), (2, '2020-01-01'), (3, ((?))); UPDATE t SET n = DEFAULT, \"At\" = ?",
+        "UPDATE t SET (n, \"At\") = (DEFAULT, ?); UPDATE t SET (\"At\") = ROW(?) WHERE (k, n) = (1, 2)",
         "WITH a AS (INSERT INTO t (k[, \"At\"]) SELECT 1[, ?]) INSERT INTO t (k[, \"At\"]) WITH b AS (SELECT 2) SELECT *[, ?] FROM b",
-        "INSERT INTO t (k[, \"At\"]) SELECT DISTINCT ON (a) a IS DISTINCT FROM b AS from[, ?] FROM c UNION ALL (VALUES (1[, ?]))",
+        "INSERT INTO t (k[, \"At\"]) SELECT DISTINCT ON (a) a IS DISTINCT FROM b AS from[, ?] FROM c JOIN conflict ON conflict.a",
         "INSERT INTO t [(\"k\", \"At\") ]SELECT mode() WITHIN GROUP (ORDER BY u.order)[, ?] FROM u FOR UPDATE",
+        "INSERT INTO t [(\"k\", \"At\") ]((SELECT '1'[, ?])) RETURNING k; INSERT INTO t [(\"k\", \"At\") ](VALUES (1[, ?]))",
         "MERGE INTO t USING u ON true WHEN MATCHED THEN UPDATE SET \"At\" = ? WHEN NOT MATCHED THEN INSERT (k[, \"At\"]) VALUES (1[, ?])",
-        "INSERT INTO t SELECT * FROM u; INSERT INTO t (k) TABLE u; INSERT INTO s.t (k) VALUES (1); INSERT INTO u VALUES (1, DEFAULT)",
+        "INSERT INTO U&\"\\0074\" (k[, \"At\"]) VALUES (1[, ?]); INSERT INTO \"t\" (u&\"\\+000041t\") VALUES (?); INSERT INTO \"t\"\"\" VALUES (1)",
+        "INSERT INTO s.t (k) VALUES (1); INSERT INTO u VALUES (1, DEFAULT); INSERT INTO t (k, \"At\") TABLE u",
     ] {
-        let sent = String::from_iter(wanted.split(['[', ']']).step_by(2)).replace('?', "DEFAULT");
-        let wanted = wanted.replace(['[', ']'], "").replace('?', "(synapse.current_date())");
-        let got = Redirects::DEFAULTS.apply(sent.as_bytes(), &tables).sql;
-        assert_eq!(String::from_utf8(got).unwrap(), wanted);
+        assert_spelled(wanted, &tables);
     }
     let got = Redirects::DEFAULTS.apply(b"INSERT INTO t DEFAULT VALUES", &tables).sql;
     assert_eq!(got, b"INSERT INTO t (\"At\") VALUES ((synapse.current_date()))");
+}
+
+#[test]
+fn a_source_that_takes_no_further_output_becomes_a_subquery() {
+    for wanted in [
+        "INSERT INTO t (k[, \"At\"]) [ SELECT *, ? FROM (]TABLE u[) AS source ] ON CONFLICT DO NOTHING",
+        "INSERT INTO t (k[, \"At\"]) [ SELECT *, ? FROM (]SELECT DISTINCT a FROM u[) AS source ] RETURNING k",
+        "INSERT INTO t [(\"k\", \"At\") ][ SELECT *, ? FROM (](SELECT 1) UNION VALUES (2) ORDER BY 1[) AS source ];",
+        "INSERT INTO t [(\"At\") ][ SELECT *, ? FROM (]SELECT FROM u[) AS source ]",
+    ] {
+        assert_spelled(wanted, &timed_table(None));
+    }
+}
+
+#[test]
+fn a_server_says_how_many_columns_a_star_fills() {
+    let (sql, tables) = (
+        b"INSERT INTO t SELECT 1; WITH u AS (SELECT $1) INSERT INTO t SELECT u.* FROM u; INSERT INTO t (k) TABLE u",
+        timed_table(None),
+    );
+    let sides: [&[u8]; 2] = [b" WITH u AS (SELECT $1) INSERT INTO t ", b"SELECT u.* FROM u"];
+    assert_eq!(hidden_widths(sql, &tables), [(0, sides)]);
+    for (width, wanted) in [
+        (Some(1), "INSERT INTO t [(\"k\", \"At\") ]SELECT *[, ?] FROM u"),
+        (Some(2), "INSERT INTO t SELECT * FROM u"),
+        (None, "INSERT INTO t [(\"k\", \"At\", \"n\") ]SELECT * FROM u"),
+    ] {
+        assert_spelled(wanted, &timed_table(width));
+    }
 }

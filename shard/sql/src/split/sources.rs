@@ -30,7 +30,7 @@ impl Router<'_> {
         };
         let (key, loose) = (self.tables.key_column(relation, table), self.tables.loose_key(relation));
         let spool = match statement {
-            Node::CopyStmt(copy) => Spool::of(copy, key, self.tables),
+            Node::CopyStmt(copy) => Spool::of(copy, key, self.tables, self.route.defaults.timed.first()),
             _ => None,
         };
         let (position, source) = match (insert, statement) {

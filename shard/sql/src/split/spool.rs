@@ -6,7 +6,7 @@ use pg_raw_parse::nodes::CopyStmt;
 
 use crate::pieces::pieces;
 use crate::split::Split;
-use crate::{Tables, literal, quoted};
+use crate::{Tables, TimedTable, literal, quoted};
 
 /// Which defaults the rows of a spool have got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Filled {
 }
 
 /// The rows that a cell spools.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Spool {
     /// The columns of the client's data, then the shard key and the ids, then the times.
     columns: Vec<String>,
@@ -26,32 +26,48 @@ pub struct Spool {
     untimed: usize,
     /// The names of those that a sequence fills, besides the shard key.
     numbered: Vec<String>,
+    /// Whether the data lacks the shard key or an id.
+    pub draws: bool,
+    /// One of those whose default reads the clock too.
+    pub drawn_time: Option<String>,
 }
 
 impl Spool {
-    /// `None` if the data has the key, all ids and all columns whose defaults read the clock, or if `main` lends no numbers.
-    pub(super) fn of(copy: &CopyStmt, key: &str, tables: &Tables) -> Option<Self> {
-        let given = Vec::from_iter(copy.attlist().iter().filter_map(|column| column.as_str()));
-        let relation = copy
-            .relation()
-            .filter(|_| tables.loans.is_some() && !given.is_empty())?;
+    /// `None` if the data has the key, all ids and all columns whose defaults read the clock. Unless `main` lends numbers, each cell
+    /// draws its own ids, and the data must have the key.
+    pub(super) fn of(copy: &CopyStmt, key: &str, tables: &Tables, timed: Option<&TimedTable>) -> Option<Self> {
+        let given = Vec::from_iter(copy.attlist().iter().filter_map(|it| it.as_str().map(String::from)));
+        let can_draw = tables.loans.is_some() || given.iter().any(|name| name == key);
+        let relation = copy.relation().filter(|_| can_draw && !given.is_empty())?;
         let (schema, table) = (relation.schemaname(), relation.relname()?);
         let mut numbered = Vec::from_iter(tables.numbered(schema, table).into_iter().map(|it| it.name.clone()));
-        numbered.retain(|name| !given.contains(&name.as_str()));
+        numbered.retain(|name| !given.contains(name));
         numbered.dedup();
-        let timed = tables.timed(schema, table).unwrap_or_default();
-        let timed = timed
-            .iter()
-            .filter_map(|(name, default)| default.as_ref().and(Some(name)));
-        let mut columns = Vec::from_iter(given.iter().map(|name| (*name).to_owned()));
+        let mut columns = given.clone();
         add_missing(&mut columns, once(key).chain(numbered.iter().map(String::as_str)));
-        let untimed = columns.len();
-        add_missing(&mut columns, timed.map(String::as_str));
-        (columns.len() > given.len()).then_some(Spool {
+        let drawn = Spool {
+            untimed: columns.len(),
             columns,
-            untimed,
             numbered,
-        })
+            ..Spool::default()
+        };
+        Spool::with_times(Some(drawn), &given, timed)
+    }
+
+    /// The spool of data with these columns, for a table with these defaults. `before` has what it draws.
+    pub(crate) fn with_times(before: Option<Self>, given: &[String], timed: Option<&TimedTable>) -> Option<Self> {
+        let mut spool = before.unwrap_or_else(|| Spool {
+            columns: given.to_vec(),
+            untimed: given.len(),
+            ..Spool::default()
+        });
+        let timed = || timed.into_iter().flat_map(TimedTable::timed_names);
+        spool.columns.truncate(spool.untimed);
+        let drawn = spool.columns.get(given.len()..)?;
+        spool.draws = !drawn.is_empty();
+        spool.drawn_time = drawn.iter().find(|name| timed().any(|it| it == *name)).cloned();
+        add_missing(&mut spool.columns, timed());
+        (spool.columns.len() > given.len()).then_some(spool)
     }
 
     /// Whether the data leaves out a column whose default reads the clock.
