@@ -6,6 +6,7 @@ pub(crate) mod documents;
 pub(crate) mod ending;
 pub(crate) mod families;
 pub(crate) mod lists;
+pub(crate) mod loads;
 pub(crate) mod payments;
 pub(crate) mod points;
 pub(crate) mod receipts;

@@ -1,6 +1,7 @@
 use super::{assert_finds, call};
 use crate::checks::Kind;
 use crate::checks::Outcome::{Committed, Failed, Unknown};
+use crate::checks::loads::{self, Line};
 use crate::checks::payments::{self, ACCOUNTS, Books, Entry, History};
 use crate::checks::points::{self, Restored};
 use crate::checks::sums::{self, Answer, Way};
@@ -129,6 +130,33 @@ fn ids_are_small_and_ascend_for_each_tenant_and_statement() {
             (&[Kind::WrongId], |calls| calls[2].1.reverse()),
             (&[Kind::WrongId], |calls| calls[2].1[1][1] = 1_740_000_001),
             (&[Kind::TwoOwners], |calls| calls[1].1[0][1] = 5),
+        ],
+    );
+}
+
+#[test]
+fn a_load_is_whole_and_has_one_time_and_ascending_ids() {
+    let honest = || {
+        let line = |(number, id)| Line {
+            token: 1,
+            number,
+            id,
+            time: 100,
+        };
+        let lines = Vec::from_iter((0..).zip([9, 2, 3, 5, 6, 1]).map(line));
+        (vec![call(1, Committed), call(2, Failed), call(3, Unknown)], lines)
+    };
+    assert_finds(
+        honest,
+        |(calls, lines)| loads::check(calls, lines),
+        &[
+            (&[Kind::Lost], |(_, lines)| lines.clear()),
+            (&[Kind::Partial], |(_, lines)| lines.truncate(5)),
+            (&[Kind::Aborted], |(calls, _)| calls[0].outcome = Failed),
+            (&[Kind::Doubled], |(_, lines)| lines[2].number = 1),
+            (&[Kind::WrongValue], |(_, lines)| lines[5].time += 1),
+            (&[Kind::WrongId], |(_, lines)| lines[1].id = 4),
+            (&[Kind::TwoOwners], |(_, lines)| lines[0].id = 1),
         ],
     );
 }

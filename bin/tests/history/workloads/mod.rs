@@ -11,6 +11,7 @@ mod documents;
 mod families;
 mod lists;
 pub(crate) mod load;
+mod loads;
 mod orders;
 pub(crate) mod payments;
 pub(crate) mod schema;
@@ -71,6 +72,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         all.push(Box::new(tickets::Counter::default()));
         all.push(Box::new(claims::Badges::default()));
         all.push(Box::new(orders::Orders::default()));
+        all.push(Box::new(loads::Loads::default()));
     }
     all
 }

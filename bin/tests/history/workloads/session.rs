@@ -1,8 +1,11 @@
 //! One connection to an endpoint. All parameters and columns are `bigint`.
 
 use std::collections::HashMap;
+use std::io::Cursor;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::SinkExt;
 use futures_util::future::{join, join_all};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, NoTls, Statement};
@@ -75,6 +78,13 @@ impl Session {
     pub(crate) async fn alone(&mut self, sql: &str, values: &[i64]) -> Result<Rows, Error> {
         self.may_have_committed = true;
         self.query(sql, values).await
+    }
+
+    /// Runs a `COPY FROM STDIN` in a transaction.
+    pub(crate) async fn copy(&self, sql: &str, data: String) -> Result<(), Error> {
+        let mut sink = pin!(self.client.copy_in(sql).await?);
+        sink.send(Cursor::new(data)).await?;
+        sink.finish().await.map(drop)
     }
 
     /// Sends an unnamed statement with each pair of values, and `COMMIT`, before it reads any answer.
