@@ -108,8 +108,11 @@ BEGIN
                 '(' OPERATOR(pg_catalog.||) v_types OPERATOR(pg_catalog.||) ')',
                 p_before, pg_catalog.array_to_string(v_names[:v_width], ', '), p_after);
             EXECUTE 'DEALLOCATE synapse_width';
+            -- That lets go of its tables. A write of a reference table has to wait for its turn without them.
+            RAISE SQLSTATE 'SY000';
+        EXCEPTION WHEN SQLSTATE 'SY000' THEN
             RETURN v_width;
-        EXCEPTION WHEN syntax_error THEN
+        WHEN syntax_error THEN
         -- The statement itself will give that error, with its position.
         WHEN syntax_error_or_access_rule_violation OR data_exception THEN
             RETURN NULL;
@@ -126,7 +129,7 @@ LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     w        text[] := s.words;
-    v_name   integer := i + 2 * (synapse.bare(w[i]) = 'pg_catalog')::integer;
+    v_name   integer := i + 2 * (synapse.bare(w[i]) = 'pg_catalog' AND w[i + 1] = '.')::integer;
     v_clause integer;
 BEGIN
     last := CASE WHEN w[i - 1] IN ('.', 'as') THEN NULL
@@ -143,7 +146,9 @@ BEGIN
     IF w[v_clause] = 'using'
        OR is_default AND w[v_clause - 1] <> 'set' AND (synapse.kept_default(s, v_clause, p_table)).value IS NULL THEN
         EXECUTE format('SELECT format(''CAST(%%L AS %%s) '', it, pg_typeof(it)) FROM (SELECT %s) AS its (it)',
-                       substr(s.text, s.starts[i], s.starts[last + 1] - s.starts[i]) || E'\n')
+                       CASE last - i WHEN 0 THEN w[i]
+                           WHEN 3 THEN format('%s(%s)', w[i], substring(substr(s.text, s.starts[i + 2]) FROM '^\d+'))
+                           ELSE 'now()' END)
            INTO spelling;
     END IF;
 END $$;
