@@ -67,6 +67,8 @@ class Cluster:
         self.sql("BEGIN; " + "".join(f"SELECT synapse.{it}; " for it in calls) + "COMMIT")
 
     def add_cell(self) -> None:
+        # Another node may be the writer.
+        until("n1 has the last change of the schema", lambda: self.control("wait"))
         schema = call(self.servers / "pg_dump", "--schema-only", f"postgresql://postgres@127.0.0.1:{BASE_PORT}/app")
         self.sql(f"SET synapse.ddl = cell; BEGIN;\n{schema}\nCOMMIT", BASE_PORT + 33, database="app?options=-csynapse.cell%3Db")
         until("cell b has the schema", lambda: self.control("wait", node="b1"))
