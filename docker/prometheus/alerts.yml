@@ -108,6 +108,19 @@ groups:
         annotations:
           summary: "The endpoint of {{ $labels.instance }} is paused, and its clients time out"
 
+      - alert: SynapseFailover
+        expr: changes(synapse_writer_epoch[1h]) > 0 and synapse_writer == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has become the writer within the last hour"
+
+      - alert: SynapsePartOpen
+        expr: synapse_open_part_seconds > 30
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A transaction in several cells does not end on {{ $labels.instance }}, and keeps its locks"
+
       - alert: SynapseCellDown
         expr: synapse_cell_up == 0
         for: 2m

@@ -53,6 +53,8 @@ CASES = {
     "SynapseOrphans": ("synapse_orphans_standing", 0, 1),
     "SynapseEndpointPaused": ("synapse_endpoint_paused", 0, 1),
     "SynapseCertificateExpires": ("synapse_certificate_seconds", 8 * 86400, 6 * 86400),
+    "SynapseFailover": ("synapse_writer_epoch", 1, 2),
+    "SynapsePartOpen": ("synapse_open_part_seconds", 20, 40),
     "SynapseCellDown": ("synapse_cell_up", 1, 0),
     "SynapseMoveStalled": ("synapse_cell_moving_shards", 0, 64),
     "SynapseRebalancingFailed": ("synapse_rebalancing_failed", 0, 1),
@@ -69,6 +71,7 @@ def story(causes, fires, sent="5x120"):
     """A test for promtool: all is fine for an hour, then the causes of some alerts begin."""
     values = {metric: f"{fine}x60" + 60 * f" {bad if name in causes else fine}" for name, (metric, fine, bad) in CASES.items()}
     values["synapse_journal_limit_bytes"] = "100x120"
+    values["synapse_writer"] = "1x120"
     values["synapse_cell_move_sent_bytes"] = sent
     values["synapse_certificate_warning_seconds"] = f"{7 * 86400}x120"
     labels = {"synapse_member_alive": 'node="n2"', "synapse_link_up": 'peer="n2"'}

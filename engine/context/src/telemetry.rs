@@ -101,6 +101,12 @@ pub const CELL_MOVE_SENT_BYTES: &str = "synapse_cell_move_sent_bytes";
 pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
 /// Whether the last restore point of all cells has failed.
 pub const RESTORE_POINT_FAILED: &str = "synapse_restore_point_failed";
+/// For how long the oldest prepared branch of this writer has been open.
+pub const OPEN_PART_SECONDS: &str = "synapse_open_part_seconds";
+/// The term of the metadata log.
+pub const RAFT_TERM: &str = "synapse_raft_term";
+/// Whether this node leads the metadata log.
+pub const RAFT_LEADER: &str = "synapse_raft_leader";
 /// The epoch of the writer lease.
 pub const WRITER_EPOCH: &str = "synapse_writer_epoch";
 /// Whether commits go on without a quorum.
@@ -133,6 +139,8 @@ pub const ENDPOINT_TIMEOUTS: &str = "synapse_endpoint_timeouts_total";
 pub const ENDPOINT_REROUTED: &str = "synapse_endpoint_rerouted_total";
 /// Transactions that have written in several cells, and committed.
 pub const ENDPOINT_DISTRIBUTED: &str = "synapse_endpoint_distributed_commits_total";
+/// Commits in several cells that have failed, by their outcome.
+pub const ENDPOINT_DISTRIBUTED_FAILURES: &str = "synapse_endpoint_distributed_failures_total";
 /// Deadlocks between cells that the endpoint has ended.
 pub const ENDPOINT_DEADLOCKS: &str = "synapse_endpoint_deadlocks_total";
 /// Statements by their route, in a cluster of several cells.

@@ -8,7 +8,7 @@ mod reader;
 mod redo;
 mod store;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -55,6 +55,8 @@ pub(crate) struct Branches {
 struct Seen {
     is_open: bool,
     has_decisions: bool,
+    /// The branches that are left, and when each was first seen.
+    left: BTreeMap<PreparedBranch, Instant>,
     /// Since when attempts fail, and why the last one has.
     failing: Option<(Instant, String)>,
     /// Since when a stored branch cannot be written here.
@@ -121,7 +123,19 @@ impl Branches {
     }
 
     async fn settle(&self, urgent: Option<Id>) -> Result<BTreeSet<PreparedBranch>, Error> {
-        self.settler.lock().await.settle(self, urgent).await
+        let mut settler = self.settler.lock().await;
+        let left = settler.settle(self, urgent).await?;
+        let seen = &mut self.seen.lock().expect(UNPOISONED).left;
+        let since = |branch: &PreparedBranch| (*branch, seen.get(branch).copied().unwrap_or_else(Instant::now));
+        *seen = left.iter().map(since).collect();
+        Ok(left)
+    }
+
+    /// An attempt that fails does not say which branch is left.
+    pub(crate) fn oldest_open(&self) -> Duration {
+        let seen = self.seen.lock().expect(UNPOISONED);
+        let since = seen.left.values().chain(seen.failing.as_ref().map(|(since, _)| since));
+        since.min().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     fn attempt(&self, outcome: Result<bool, Error>) -> bool {

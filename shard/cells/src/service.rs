@@ -89,6 +89,13 @@ impl Moves {
             .collect()
     }
 
+    /// For how long the oldest prepared branch has been open. It is zero if there is none, or this node is not the writer.
+    #[must_use]
+    pub fn oldest_open_branch(&self) -> Duration {
+        let writing = self.writers.own();
+        writing.map_or(Duration::ZERO, |it| it.branches.oldest_open())
+    }
+
     /// Why commits have waited, why rebalancing does not go on, or why a cell lacks a policy. Only a writer knows.
     #[must_use]
     pub fn warning(&self) -> Option<String> {

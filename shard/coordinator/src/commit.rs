@@ -92,15 +92,16 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
     drop(participants);
     branches.attempts.was_unpreparable = shared.is_unpreparable.load(Relaxed) && !matches!(outcome, Outcome::Committed);
     let (has_two_phases, warning) = (shared.has_two_phases.load(Relaxed), lock(&shared.warning).take());
+    let counted = match outcome {
+        Outcome::Committed => has_two_phases.then_some(Counted::TwoPhaseCommit),
+        Outcome::Aborted(_) => (has_two_phases || shared.writers.len() > 1).then_some(Counted::CommitRolledBack),
+        Outcome::Unknown(_) => has_two_phases.then_some(Counted::CommitInDoubt),
+    };
+    counted.into_iter().for_each(|event| branches.host.count(event));
     shared.asker.finish(branches.relay());
     let is_open = !branches.connections.active.backend().is_abandoned;
     let end = match outcome {
-        Outcome::Committed => {
-            if has_two_phases {
-                branches.host.count(Counted::TwoPhaseCommit);
-            }
-            End::Committed
-        }
+        Outcome::Committed => End::Committed,
         Outcome::Aborted(Failure::Refused(problem)) if is_open => End::Failed(problem),
         Outcome::Aborted(_) if is_open && branches.turn().binding.is_bound() => End::Failed(rolled_back(
             "The session has state that cannot move, so the endpoint cannot repeat it.",

@@ -254,6 +254,10 @@ pub enum Counted {
     Rerouted,
     /// A transaction has committed in two phases.
     TwoPhaseCommit,
+    /// The commit of one that has written in several cells was rolled back.
+    CommitRolledBack,
+    /// The outcome of such a commit is not known.
+    CommitInDoubt,
     /// The snapshots of a statement's cells have not agreed.
     SnapshotRetry,
     /// A multi-cell query runs in this way.

@@ -70,6 +70,8 @@ pub(crate) struct Metrics {
     pub(crate) timeouts: Counter,
     pub(crate) rerouted: Counter,
     pub(crate) distributed: Counter,
+    pub(crate) distributed_rolled_back: Counter,
+    pub(crate) distributed_unknown: Counter,
     pub(crate) deadlocks: Counter,
     // Statements by their route.
     pub(crate) one_cell: Counter,
@@ -220,6 +222,16 @@ impl Endpoint {
             names::ENDPOINT_DISTRIBUTED,
             "Transactions that have written in several cells, and committed",
             &metrics.distributed,
+        );
+        let failures = [
+            ("rolled_back", &metrics.distributed_rolled_back),
+            ("unknown", &metrics.distributed_unknown),
+        ];
+        page.add(
+            names::ENDPOINT_DISTRIBUTED_FAILURES,
+            "counter",
+            "Commits in several cells that have failed",
+            failures.map(|(outcome, count)| format!("{{outcome=\"{outcome}\"}} {}", count.get())),
         );
         page.counter(
             names::ENDPOINT_DEADLOCKS,

@@ -157,6 +157,8 @@ impl Host for Services {
         let counter = match event {
             Counted::Rerouted => &metrics.rerouted,
             Counted::TwoPhaseCommit => &metrics.distributed,
+            Counted::CommitRolledBack => &metrics.distributed_rolled_back,
+            Counted::CommitInDoubt => &metrics.distributed_unknown,
             Counted::SnapshotRetry => &metrics.snapshots_repeated,
             Counted::ShortQuery => &metrics.short_queries,
             Counted::MultiCellQuery(strategy) => &metrics.ways[strategy as usize],

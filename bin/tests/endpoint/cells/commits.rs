@@ -123,12 +123,16 @@ async fn an_operator_decides_for_a_lost_cell(mut cluster: Cluster, mut told: Tol
             .then_some(())
     };
     cluster.until("the status shows the part", is_shown).await;
+    let open = async || cluster.metric("b1", "synapse_open_part_seconds", "").await;
+    assert!(open().await >= 5.0);
     has(
         &cluster.ctl("b1", &["cell", "settle", "--commit", &id]).await,
         "Committed in: b.",
     );
     let sql = format!("SELECT count(*) FROM entries WHERE transfer = {}", held.number);
     assert_eq!(cluster.number("b1", &sql).await, 1);
+    let has_ended = async || (open().await == 0.0).then_some(());
+    cluster.until("no part counts as open", has_ended).await;
 }
 
 /// The law **parts come first**. A stored part has no locks, so no other wait of a move finds it.

@@ -51,7 +51,13 @@ fn render(daemon: &Daemon, status: &Status) -> String {
     page.members(&status.membership);
     page.health(status);
     page.writer(status);
-    status.sharding.iter().for_each(|it| page.cells(it));
+    page.raft(daemon);
+    if let Some(overview) = &status.sharding {
+        page.cells(overview);
+        let help = "For how long the oldest prepared branch of this writer has been open";
+        let open = daemon.moves.oldest_open_branch().as_secs_f64();
+        page.single(telemetry::OPEN_PART_SECONDS, help, open);
+    }
     page.certificates(&status.certificates, endpoint);
     page.clocks(status);
     let help = "Transactions of an origin that were applied";
@@ -156,6 +162,20 @@ impl Page {
         self.single(telemetry::QUORUM_DEGRADED, help, u8::from(writer.degraded));
         let help = "How often remote_apply was weakened to end a deadlock";
         self.single(telemetry::QUORUM_DEADLOCKS, help, writer.deadlocks);
+    }
+
+    fn raft(&mut self, daemon: &Daemon) {
+        let Some(log) = daemon.membership.log_view() else {
+            return;
+        };
+        let help = "The term of the metadata log. Each election raises it";
+        self.single(telemetry::RAFT_TERM, help, log.term);
+        let leads = daemon.membership.leader() == Some(daemon.shared.me);
+        self.single(
+            telemetry::RAFT_LEADER,
+            "Whether this node leads the metadata log",
+            u8::from(leads),
+        );
     }
 
     fn cells(&mut self, overview: &Overview) {
