@@ -45,7 +45,7 @@ says 'the nodes have the key' on 1 'synapsectl cert list'
 # Two more.
 on 1 'pg_dumpall --globals-only >roles.sql'
 grep 'CREATE ROLE synapse' roles.sql
-on 1 "pg_dump --schema-only --no-publications --exclude-schema=synapse --dbname=app | sed -e '/^CREATE EVENT TRIGGER [z_]*synapse/,/;\$/d' -e '/EVENT TRIGGER [z_]*synapse/d' >tables.sql"
+on 1 "pg_dump --schema-only --no-publications --exclude-schema=synapse --dbname=app >tables.sql"
 for i in 2 3; do
   psql --port=757$i --quiet --set=ON_ERROR_STOP=1 --file=tables.sql
   join=$(on 1 'synapsectl --config FILE node add NAME' NAME=n$i | grep '^synapsed join')

@@ -1,4 +1,4 @@
-//! Follows `docs/start/own-servers.md` to the letter.
+//! Follows `docs/start/own-servers.md` and `docs/start/sharding.md` to the letter.
 
 use std::process::Command;
 
@@ -35,4 +35,22 @@ fn a_reader_of_getting_started_ends_with_three_equal_nodes() {
         assert!(said.contains(&format!("written on {node}")), "{said}");
     }
     assert!(said.contains("all requirements are met"), "{said}");
+}
+
+#[test]
+fn a_reader_of_the_first_two_cells_sees_what_the_page_shows() {
+    const PAGE: &str = include_str!("../../docs/start/sharding.md");
+    const AT_EXIT: &str = r#"```bash
+trap 'kill -9 $(jobs -p) 2>/dev/null || true; if cd ~/synapse-cells 2>/dev/null; then tail -n 20 ./*.log >&2; kill -QUIT $(head -qn 1 pg?/postmaster.pid); fi' EXIT
+```
+"#;
+    let page = Page::reader(&[env!("CARGO_BIN_EXE_synapsed"), env!("CARGO_BIN_EXE_synapsectl")]);
+    let output = page.follow(&format!("{AT_EXIT}{PAGE}"));
+    let [said, complained] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{said}\n{complained}");
+    let blocks = PAGE.split("```text\n").skip(1).filter_map(|it| it.split("```").next());
+    // Dots stand for what the page leaves out.
+    for shown in blocks.flat_map(str::lines).flat_map(|line| line.split('\u{2026}')) {
+        assert!(said.contains(shown.trim()), "{shown:?} is not in: {said}");
+    }
 }

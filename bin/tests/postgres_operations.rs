@@ -31,7 +31,6 @@ const FIRST_WORDS: [&str; 8] = [
 
 /// The commands of a page: indented lines without their comments, and code within sentences.
 fn commands(page: &str) -> BTreeSet<String> {
-    let page = page.replace("|\n          ", "| ");
     let indented = page.lines().filter(|line| line.starts_with("    "));
     let indented = indented.filter_map(|line| line.trim().split("   ").next());
     // Code in a heading is a message.

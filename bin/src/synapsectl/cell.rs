@@ -27,7 +27,7 @@ pub(crate) enum Cell {
     List,
     /// Let a cell follow the schema, the roles and the reference tables of main, and give it its share of the shards
     ///
-    /// Its nodes must run, with the roles and the schema of main, and without rows.
+    /// Its nodes must run, with the roles and the schema of main, and without rows. `node add --cell` prints their commands.
     Add {
         /// The cell
         name: String,

@@ -68,9 +68,9 @@ impl Table {
                 output.pass(&body, || text(&tables))?;
                 Ok(Exit::Done)
             }
-            Table::Shard(sharding) => sharding.run(reach, output),
-            Table::Reference(tables) => tables.make(Kind::Reference, false, reach, output),
-            Table::Unshard { tables, by_schema } => tables.make(Kind::Unsharded, by_schema, reach, output),
+            Table::Shard(sharding) => sharding.run(reach, output).await,
+            Table::Reference(tables) => tables.make(Kind::Reference, false, reach, output).await,
+            Table::Unshard { tables, by_schema } => tables.make(Kind::Unsharded, by_schema, reach, output).await,
             Table::Set {
                 table,
                 policy,

@@ -86,6 +86,7 @@ impl Shape {
             // Not parsed by clap, which would repeat a wrong text with its password.
             admin: admin.parse().context("--admin-dsn")?,
             name: self.name,
+            cell: None,
             host: self.host,
             base_port: self.base_port,
             archive: self.archive,
@@ -108,7 +109,7 @@ impl Shape {
             let (outline, name) = said.context(
                 "the cluster's nodes are too old for --admin-dsn; hint: upgrade them, or prepare this node by hand",
             )?;
-            wanted.name = wanted.name.or(name);
+            (wanted.name, wanted.cell) = (wanted.name.or(name), token.cell);
             let address = token.addresses.first().cloned().unwrap_or_default();
             let provision = Provision::look(wanted, &Origin::Member { outline, address }).await?;
             output.print(&provision.plan, || provision.plan.to_string())?;

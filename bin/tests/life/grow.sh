@@ -36,7 +36,7 @@ writes_go_on() { soon has_more_than "$(wc -l <acknowledged)"; }
 # has_tickets N FILE
 has_tickets() { is 0 sql "$1" "SELECT count(*) FROM unnest('{$(paste -s -d , "$2")}'::int[]) AS it WHERE it NOT IN (SELECT ticket FROM payment)"; }
 
-adopt=(adopt --admin-dsn "$(admin 1)" --base-port "$(port 1)" --archive "$STORE")
+adopt=(adopt --admin-dsn "$(admin 1)" --base-port "$(port 1)" --archive "$STORE" "${OPTIONS[@]}")
 step says 'wal_level = logical*other databases*wiki' synapsed --config n1.toml "${adopt[@]}"
 says 'NOT VALID*price_cents_check' synapsed --config n1.toml "${adopt[@]}"
 says 'OBSTACLE*/nowhere*nothing was changed' synapsed --config n1.toml adopt --admin-dsn "$(admin 1)" --base-port "$(port 1)" --archive /nowhere --confirm

@@ -52,6 +52,13 @@ fn a_database_goes_from_15_to_18_and_comes_back_from_s3() {
 }
 
 #[test]
+fn a_cluster_of_three_nodes_gets_a_second_cell_in_eight_steps() {
+    // Seven unoptimised daemons can starve a writer for longer than the default allows.
+    let patient = "OPTIONS=(--set endpoint.failover-after=10s)\n";
+    tell(8300, &[patient, DIRECTORY, GROW, include_str!("cell.sh")]);
+}
+
+#[test]
 fn two_clusters_and_a_subscriber_share_a_server_and_an_endpoint_is_reconfigured() {
     tell(8200, &[include_str!("neighbours.sh")]);
 }

@@ -63,6 +63,8 @@ pub(crate) fn draft(wanted: &Wanted, origin: &Origin, server: &Server, former: O
         Setting::new("postgres", "dsn", server.dsn(&wanted.admin, &role, &secret())),
         Setting::new("cluster", "name", cluster),
     ];
+    let cell = wanted.cell.filter(|cell| !cell.is_main());
+    settings.extend(cell.map(|cell| Setting::new("node", "cell", cell.as_str())));
     settings.extend(addresses(wanted, origin, &table, is_new)?);
     let store = named(&table, "archive", "store").zip(before);
     let shared = store.and_then(|(store, node)| Some(folder_of(&store, &node)?.0));

@@ -2,7 +2,7 @@
 //!
 //! *What it is.* [`Provision`] looks at a server as a superuser, says what it would change, and changes it. [`Recovery`] brings a
 //! server back from the archives of its cluster. [`Rows`] puts a table's rows back as they were at a moment. [`Roles`] makes
-//! roles from presets.
+//! roles from presets. [`change_all_cells`] signs in at an endpoint for what the daemon cannot do by itself.
 //!
 //! *The picture.*
 //!
@@ -19,8 +19,10 @@
 //!
 //! *Where to start.* [`Provision::look`].
 
+mod all_cells;
 mod apply;
 mod archives;
+mod cells;
 mod draft;
 mod look;
 mod partial;
@@ -32,6 +34,7 @@ mod scratch;
 mod server;
 mod wanted;
 
+pub use all_cells::change_all_cells;
 pub use archives::Archives;
 pub use look::Provision;
 pub use plan::Plan;

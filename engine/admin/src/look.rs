@@ -85,6 +85,7 @@ impl Provision {
         };
         it.judge_database(origin).await?;
         it.judge_server(origin).await?;
+        it.judge_for_cells(origin).await?;
         it.judge_quorum();
         it.judge_machine();
         it.judge_archive().await;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use synapse_backup_store::StoreUrl;
 use synapse_engine_context::outline::Outline;
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_transport::ClusterName;
 use synapse_wal_client::Dsn;
 use toml::{Table, Value};
@@ -22,6 +22,8 @@ pub struct Wanted {
     pub name: Option<NodeId>,
     /// The cluster's.
     pub cluster: Option<ClusterName>,
+    /// The cell that its token names.
+    pub cell: Option<CellName>,
     /// The address for peers and applications.
     pub host: Option<IpAddr>,
     /// The four ports follow this number.

@@ -70,7 +70,11 @@ impl Joining {
     pub(crate) fn entered(&self, join: &Join) {
         let copied = match join {
             Join::Passing(copies) => Some(Arc::new(CopiedTables::of(copies))),
-            Join::New { .. } | Join::Replacing { .. } | Join::Copying { .. } | Join::Joined { .. } => None,
+            Join::New { .. }
+            | Join::Replacing { .. }
+            | Join::Copying { .. }
+            | Join::TakingSchema
+            | Join::Joined { .. } => None,
         };
         *self.copied.write().expect(UNPOISONED) = copied;
     }

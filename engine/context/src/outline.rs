@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 
+use crate::computing::Computing;
 use crate::config::Config;
 use crate::error::Error;
 
@@ -27,6 +28,12 @@ pub struct Outline {
     pub database: Database,
     /// A part of its configuration.
     pub sections: toml::Table,
+    /// Whether the cluster has several cells. Only a node that joins is told of that, and of the next field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_cells: bool,
+    /// The defaults of its server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub computing: Option<Computing>,
 }
 
 /// What `CREATE DATABASE` decides for good.
@@ -54,6 +61,8 @@ impl Outline {
             role: dsn.user().to_owned(),
             database: database.ok_or_else(|| Error::TryAgain("its database has another name now".to_owned()))?,
             sections: SECTIONS.into_iter().filter_map(section).collect(),
+            has_cells: false,
+            computing: None,
         })
     }
 }

@@ -77,6 +77,8 @@ pub enum Join {
         #[serde(flatten)]
         copies: Copies,
     },
+    /// The node is the first of its cell, and gets the roles and the schema of `main`. Its own stream begins afterwards.
+    TakingSchema,
     /// All tables are copied. The node reads the journals up to the positions of the copies, without writing what the
     /// copies already contain.
     Passing(Copies),
@@ -121,7 +123,7 @@ impl Join {
     pub const fn streams(&self) -> bool {
         match self {
             Join::Passing(_) | Join::Joined { .. } => true,
-            Join::New { .. } | Join::Replacing { .. } | Join::Copying { .. } => false,
+            Join::New { .. } | Join::Replacing { .. } | Join::Copying { .. } | Join::TakingSchema => false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod dump;
 mod history;
+mod of_main;
 mod schema;
 mod table;
 mod tables;
@@ -18,10 +19,12 @@ use synapse_engine_context::sql;
 use synapse_engine_context::state::{Copies, Join};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_links::peer_rpc::ask;
+use synapse_engine_membership::Membership;
 use synapse_engine_statements::{CopyTarget, SynchronousCommit};
 use synapse_wal_types::Lsn;
 
 use history::History;
+pub use of_main::{SchemaPiece, SchemaRequest};
 pub(crate) use schema::Schema;
 
 /// How many sessions read a snapshot, and so how many tables are copied at once.
@@ -89,6 +92,20 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
     drop(open);
     schema.after_rows(shared, from, &client).await?;
     stream(shared, &mut client, &begins).await
+}
+
+/// Gives the first node of a cell the roles and the schema of `main`. After that its own stream begins.
+pub(crate) async fn take_schema(
+    shared: &Arc<Shared>,
+    membership: &Membership,
+    client: &mut tokio_postgres::Client,
+) -> Result<(), Error> {
+    Schema::of(client)
+        .await?
+        .take_of_main(shared, membership, client)
+        .await?;
+    client.batch_execute("SELECT synapse.begin_history()").await?;
+    stream(shared, client, &[]).await
 }
 
 /// Begins each origin's log here where the donor's begins. Every copy holds everything before that position. A
@@ -178,7 +195,7 @@ async fn stream(
     make_slot(shared, client, applied, |join| {
         let copies = match join {
             Join::Copying { copies, .. } | Join::Passing(copies) => std::mem::take(copies),
-            Join::New { .. } | Join::Replacing { .. } | Join::Joined { .. } => Copies::default(),
+            Join::New { .. } | Join::Replacing { .. } | Join::TakingSchema | Join::Joined { .. } => Copies::default(),
         };
         *join = Join::Passing(copies);
     })

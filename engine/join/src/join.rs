@@ -3,6 +3,7 @@
 mod decide;
 mod empty;
 mod finish_join;
+mod new_cell;
 mod replace;
 
 use std::sync::Arc;
@@ -115,6 +116,7 @@ async fn step(shared: &Arc<Shared>, membership: &Membership) -> Result<Step, Err
             copy::fill(shared, from).await?;
             Ok(Step::Again)
         }
+        Join::TakingSchema => new_cell::take_schema(shared, membership).await,
     }
 }
 
@@ -174,6 +176,9 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
         && needs_copy(shared).await?
     {
         return fence(shared, from).await.map(|()| Step::Again);
+    }
+    if donor.is_none() && wanted.is_none() && new_cell::lacks_schema(shared).await? {
+        return new_cell::begin(shared, membership, &others);
     }
     match decide(shared.me.node, empty, members, &others, wanted) {
         Decision::Wait { why } => Ok(Step::Waits(why)),
@@ -282,7 +287,7 @@ pub fn member_status(shared: &Shared) -> Result<Option<MemberStatus>, Error> {
             .has_looked()
             .then_some(MemberStatus::New { empty: born_empty }),
         Join::Replacing { .. } => None,
-        Join::Copying { .. } | Join::Passing(_) => Some(MemberStatus::Copying),
+        Join::Copying { .. } | Join::TakingSchema | Join::Passing(_) => Some(MemberStatus::Copying),
         Join::Joined { whole_for } => {
             let whole = shared.logs.own()?.begin() <= shared.state().start;
             let whole_for = whole_for

@@ -4,6 +4,7 @@
 //! while the others go on working. [`finish_join`] ends joining when the journals have caught up with the copies.
 //!
 //! *The laws.* Two nodes never both begin with rows of their own. Rows are replaced only if an operator asks for it.
+//! One node of a new cell takes the schema of `main`, and the others copy that node.
 //!
 //! *What it is not.* The donor's side is not here: it answers requests, in `engine/node`.
 //!

@@ -5,10 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use synapse_engine_cluster::{Command, Refusal, Token};
+use synapse_engine_cluster::{Command, Refusal, State, Token};
+use synapse_engine_context::computing::Computing;
+use synapse_engine_context::error::Error;
 use synapse_engine_context::outline::Outline;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_transport::cert::{Issued, Request};
 use synapse_engine_transport::{PeerName, Trust, apply};
 use synapse_wal_retry::{Failures, Schedule};
@@ -180,15 +183,50 @@ async fn ask_members<T>(
     }
 }
 
+async fn outline(shared: &Shared, state: &State) -> Result<Outline, Error> {
+    Ok(Outline {
+        has_cells: state.cells().count() > 1,
+        computing: Some(Computing::read(&shared.config.postgres.dsn).await?),
+        ..Outline::of(&shared.config, &sql::connect(shared, "join").await?).await?
+    })
+}
+
+/// A node that takes the place of a member belongs to its cell.
+fn cell_for(state: &State, node: Option<NodeId>, named: Option<CellName>) -> Result<Option<CellName>, NotChanged> {
+    let own = node.and_then(|node| Some((node, state.cell_of(node)?)));
+    let has_ended = |cell| {
+        state
+            .cells()
+            .any(|(name, members)| name == cell && members.count() == 0)
+    };
+    match (own, named) {
+        (Some((node, own)), Some(named)) if own != named => Err(NotChanged::Refused(format!(
+            "{node} is a member of cell {own}; hint: choose another name, or remove that member first"
+        ))),
+        // Its earlier incarnation would be removed first, and the cell would end with it.
+        (Some((node, own)), _) if !own.is_main() && state.members(own).count() == 1 => {
+            Err(NotChanged::Refused(format!(
+                "{node} is the only node of cell {own}, so no other can take its place; hint: start it again. If it is lost, \
+             restore the cluster, or give up the cell and its shards with `synapsectl node remove {node}`"
+            )))
+        }
+        (None, Some(named)) if has_ended(named) => Err(NotChanged::Refused(format!(
+            "the last node of cell {named} was removed, and no cell has that name again; hint: choose another"
+        ))),
+        (own, named) => Ok(named.or(own.map(|(_, cell)| cell).filter(|cell| !cell.is_main()))),
+    }
+}
+
 impl Membership {
-    /// Makes a token with which one node can join, within `valid`. Its name may be given. If a member has this name, the new
-    /// node takes its place.
+    /// Makes a token with which one node can join, within `valid`. Its name and its cell may be given. If a member has this
+    /// name, the new node takes its place.
     ///
     /// # Errors
     /// [`NotChanged`], also if the member runs, or if nobody has the key of the authority.
     pub fn add_node(
         self: Arc<Self>,
         node: Option<NodeId>,
+        cell: Option<CellName>,
         valid: Duration,
     ) -> BoxFuture<'static, Result<(JoinToken, SystemTime), NotChanged>> {
         Box::pin(async move {
@@ -209,6 +247,7 @@ impl Membership {
                     "{node} is a member, and runs; hint: choose another name, or stop it first if the new node takes its place"
                 )));
             }
+            let cell = cell_for(&state, node, cell)?;
             let issuing = state.issuing().ok_or_else(|| NotChanged::Refused(NO_KEY.to_owned()))?;
             let (now, cluster) = (SystemTime::now(), self.shared.config.cluster.name.clone());
             let mut authorities: Vec<_> = self.keys.current().authorities().collect();
@@ -218,7 +257,8 @@ impl Membership {
             let mut addresses: Vec<String> = addresses(&state).into_values().collect();
             let own = own_address(&self.shared.config);
             addresses.sort_by_key(|address| Some(address) != own.as_ref());
-            let token = JoinToken::new(cluster, addresses, &authorities);
+            let mut token = JoinToken::new(cluster, addresses, &authorities);
+            token.cell = cell;
             for (old, _) in state.tokens().filter(|(_, token)| token.expires_at <= seconds(now)) {
                 self.decide(Command::DropToken { digest: old.clone() }).await?;
             }
@@ -289,8 +329,8 @@ impl Membership {
             return Err(Refusal::NoToken.into());
         };
         if places == 0 {
-            let outline = async { Outline::of(&self.shared.config, &sql::connect(&self.shared, "join").await?).await };
-            let outline = outline.await.map_err(|error| NotChanged::NotNow(error.to_string()))?;
+            let outline = outline(&self.shared, &state).await;
+            let outline = outline.map_err(|error| NotChanged::NotNow(error.to_string()))?;
             return Ok(Admission::Outline(
                 serde_json::to_string(&outline).expect("plain data"),
                 token.node,

@@ -464,6 +464,7 @@ impl Addressee for Membership {
                     self.respondents.respond(Subject::Shards, from, question.into()).await
                 }
                 Some(Question::Audit(question)) => self.respondents.respond(Subject::Audit, from, question).await,
+                Some(Question::Schema(question)) => self.respondents.respond(Subject::Schema, from, question).await,
                 Some(Question::Computing(reading)) => self.answer_computing(reading).await,
                 Some(Question::Past(cell)) => self.answer_past(cell),
                 None => Reply::Unknown,

@@ -27,6 +27,8 @@ pub(crate) enum Question {
     Computing(Reading),
     /// What is known of this cell's past, and has the node gone back in time? It is answered with [`Reply::Log`].
     Past(CellName),
+    /// A question for the schema of `main`, from the first node of another cell. It is answered with [`Reply::Log`].
+    Schema(Vec<u8>),
 }
 
 /// Whether the server is asked for an answer.

@@ -22,6 +22,8 @@ pub enum Subject {
     Shards,
     /// The audit log, in any cell.
     Audit,
+    /// The roles and the schema of `main`, for a new cell.
+    Schema,
 }
 
 /// All requests about one subject. Each variant names the type of its response.
@@ -97,6 +99,7 @@ impl Membership {
             Subject::Writer => Question::Writer(bytes),
             Subject::Shards => Question::Shards(bytes.into()),
             Subject::Audit => Question::Audit(bytes),
+            Subject::Schema => Question::Schema(bytes),
         };
         match self.ask(to, &question, patience).await? {
             Reply::Log(response) => Ok(Response(response, PhantomData)),
@@ -124,14 +127,18 @@ impl<R: Request> Response<R> {
 impl Subject {
     fn encode(self, value: &impl Serialize) -> Vec<u8> {
         match self {
-            Subject::Writer | Subject::Shards => postcard::to_stdvec(value).expect("plain data always encodes"),
+            Subject::Writer | Subject::Shards | Subject::Schema => {
+                postcard::to_stdvec(value).expect("plain data always encodes")
+            }
             Subject::Audit => serde_json::to_vec(value).expect("plain data always encodes"),
         }
     }
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Malformed> {
         match self {
-            Subject::Writer | Subject::Shards => postcard::from_bytes(bytes).map_err(|error| Malformed(error.into())),
+            Subject::Writer | Subject::Shards | Subject::Schema => {
+                postcard::from_bytes(bytes).map_err(|error| Malformed(error.into()))
+            }
             Subject::Audit => serde_json::from_slice(bytes).map_err(|error| Malformed(error.into())),
         }
     }
@@ -143,6 +150,7 @@ pub(crate) struct Respondents {
     writer: Slot,
     shards: Slot,
     audit: Slot,
+    schema: Slot,
 }
 
 type Slot = OnceLock<Weak<dyn Untyped>>;
@@ -160,6 +168,7 @@ impl Respondents {
             Subject::Writer => &self.writer,
             Subject::Shards => &self.shards,
             Subject::Audit => &self.audit,
+            Subject::Schema => &self.schema,
         }
     }
 }

@@ -33,7 +33,8 @@ impl Membership {
     }
 
     /// The holder of a cell's writer lease.
-    pub(crate) fn writer_of(&self, cell: CellName) -> Option<Origin> {
+    #[must_use]
+    pub fn writer_of(&self, cell: CellName) -> Option<Origin> {
         self.state()?.lease(&LeaseName::writer(cell))?.holder
     }
 

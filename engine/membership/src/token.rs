@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::TokenDigest;
-use synapse_engine_identity::Fingerprint;
+use synapse_engine_identity::{CellName, Fingerprint};
 use synapse_engine_transport::ClusterName;
 
 /// What the text begins with. The number is its version.
@@ -24,6 +24,9 @@ pub struct JoinToken {
     authorities: Vec<[u8; 32]>,
     #[debug(skip)]
     secret: [u8; 16],
+    /// The cell that the node is for, if one was named. It follows the other fields, where earlier versions ignore it.
+    #[serde(skip)]
+    pub cell: Option<CellName>,
 }
 
 /// The text is not a join token.
@@ -47,6 +50,7 @@ impl JoinToken {
             addresses,
             authorities: authorities.iter().map(|authority| authority.0).collect(),
             secret: rand::random(),
+            cell: None,
         }
     }
 
@@ -71,6 +75,7 @@ pub(crate) fn digest(secret: [u8; 16]) -> TokenDigest {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = postcard::to_stdvec(self).expect("names and numbers always encode");
+        bytes.extend(self.cell.iter().flat_map(|cell| cell.as_str().bytes()));
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         write!(f, "{MARK}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
@@ -86,7 +91,10 @@ impl FromStr for JoinToken {
         if crc32fast::hash(body).to_le_bytes() != *sum {
             return Err(InvalidToken::Damaged);
         }
-        postcard::from_bytes(body).map_err(|_| InvalidToken::Damaged)
+        let (token, cell): (JoinToken, _) = postcard::take_from_bytes(body).map_err(|_| InvalidToken::Damaged)?;
+        let cell = (!cell.is_empty()).then(|| String::from_utf8_lossy(cell).parse());
+        let cell = cell.transpose().map_err(|_| InvalidToken::Damaged)?;
+        Ok(JoinToken { cell, ..token })
     }
 }
 

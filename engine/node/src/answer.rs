@@ -7,6 +7,7 @@ mod blocks;
 mod copies;
 mod drops;
 mod hold;
+mod new_cells;
 mod schema;
 mod texts;
 
@@ -30,6 +31,7 @@ use tokio::sync::mpsc;
 use crate::daemon::Daemon;
 pub(crate) use copies::OpenCopy;
 use hold::{hold, resume};
+pub(crate) use new_cells::NewCells;
 
 impl Answers for Daemon {
     fn answer<'a>(&'a self, request: Request, parts: &'a mpsc::Sender<Answer>) -> BoxFuture<'a, Result<(), Error>> {
@@ -55,7 +57,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::CopyRivals { copy, schema, table } => {
             return copies::aside(daemon, copy, (&schema, &table), DisplacedTable::Rivals, parts).await;
         }
-        Request::CopySchema => return schema::dump(shared, parts).await,
+        Request::CopySchema => return schema::send_dump(shared, parts).await,
         Request::SchemaHistory => return schema::history(shared, parts).await,
         Request::FilledViews => Answer::Views(schema::filled_views(shared).await?),
         Request::Tables => tables(shared).await?,

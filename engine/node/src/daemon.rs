@@ -17,7 +17,7 @@ use synapse_shard_cells::Moves;
 use synapse_shard_endpoint::{Cluster, Endpoint};
 use tokio::sync::watch;
 
-use crate::answer::OpenCopy;
+use crate::answer::{NewCells, OpenCopy};
 use crate::audit::Auditor;
 use crate::backups::Backups;
 use crate::status::{Reports, SlotWatch};
@@ -34,6 +34,8 @@ pub(crate) struct Daemon {
     pub(crate) writer: Arc<Writer>,
     pub(crate) moves: Arc<Moves>,
     pub(crate) auditor: Arc<Auditor>,
+    /// It answers for as long as it is kept.
+    _new_cells: Arc<NewCells>,
     /// The address for applications, if this node has one.
     pub(crate) endpoint: Option<Arc<Endpoint>>,
     /// The certificates and the key for the links.
@@ -73,6 +75,7 @@ impl Daemon {
             endpoint: listens.map(|config| Endpoint::new(config, cluster)),
             moves: Moves::new(Arc::clone(&shared), Arc::clone(&membership), Arc::clone(&writer)),
             auditor: Auditor::new(audit, Arc::clone(&shared), Arc::clone(&membership)),
+            _new_cells: NewCells::new(Arc::clone(&shared), Arc::clone(&membership)),
             writer,
             applying: Arc::new(Applying::new(Arc::clone(&shared))),
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),

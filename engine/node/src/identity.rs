@@ -125,6 +125,11 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
         }
     }
     refuse_known(config)?;
+    if let Some(cell) = token.cell.filter(|cell| *cell != config.node.cell) {
+        return Err(Error::Refused(format!(
+            "the token is for the cell {cell}; hint: set [node] cell = \"{cell}\""
+        )));
+    }
     refuse_collation(config, token).await?;
     let state = State::load_or_begin(config)?;
     let newcomer = Newcomer {

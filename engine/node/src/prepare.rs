@@ -76,7 +76,7 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
         .lock()
         .expect(synapse_engine_context::shared::UNPOISONED) = version;
     // A node that is copied from another has no stream until the copy is complete.
-    if !state.slot_created && !matches!(state.join, Join::Copying { .. }) {
+    if !state.slot_created && !matches!(state.join, Join::Copying { .. } | Join::TakingSchema) {
         make_slot(shared, &client, VersionVector::new(), |_| {}).await?;
     }
     Ok(u16::try_from(number / 10_000).unwrap_or(0))

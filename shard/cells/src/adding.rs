@@ -7,13 +7,15 @@ pub(crate) mod candidate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_engine_schema::Snapshot;
-use synapse_shard_map::ShardSet;
+use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_twophase::Host;
+use synapse_wal_retry::{Schedule, poll};
 use tokio_postgres::types::Type;
 
 use crate::commits::Branches;
@@ -29,6 +31,9 @@ use crate::{loans, placement};
 
 /// So many differences of the schemas are named.
 const NAMED_MAX: usize = 10;
+/// For so long a new cell may be without a writer.
+const WRITER_MAX: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPLACE: &str = "INSERT INTO synapse.cells (others) VALUES ($1) ON CONFLICT (only_row) DO UPDATE SET others = $1";
 const REFERENCE_TABLES: &str = "SELECT ARRAY(SELECT relation::text FROM synapse.kinds WHERE kind = 'reference')";
 
@@ -92,6 +97,17 @@ impl Roster {
         if !added.insert(cell) {
             return self.branches.confirm().await.map(|()| CellPlan::done());
         }
+        // A cell whose nodes have just joined is still choosing its writer. If it gets none, the next question says so.
+        let writes = || async {
+            let status = node.ask_writer::<(Placement, Progress)>(cell, OfWriter::Status, ASK_TIMEOUT);
+            status.await.is_ok()
+        };
+        poll(
+            "the new cell's writer",
+            Schedule::every(POLL_INTERVAL).within(WRITER_MAX),
+            writes,
+        )
+        .await;
         let obstacles = self.obstacles_to_adding(cell).await?;
         if !confirm || !obstacles.is_empty() {
             return Ok(CellPlan::of(obstacles));

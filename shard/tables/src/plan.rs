@@ -26,6 +26,8 @@ const UNIQUE_KEYS: &str = "SELECT format('%I of %s', index_name, root::regclass)
 const SEE_PARTS: &str = "SELECT format('%I of %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid \
     JOIN synapse.kinds ON (relation::oid, kind) = (tgrelid, 'sharded') WHERE relation = ANY ($1::text[]::regclass[]) \
     AND NOT tgisinternal AND prosrc ~* '(current_query|statement_timestamp) *[(]' ORDER BY 1";
+const PER_CELL: &str = "SELECT string_agg(format('COMMENT ON INDEX %s.%I IS ''synapse: per cell''; ', relnamespace::regnamespace, it), '') \
+    FROM pg_class, unnest($2::text[]) AS it WHERE oid = $1::text::regclass";
 const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.
@@ -38,6 +40,9 @@ pub struct Plan {
     pub reasons: BTreeMap<String, String>,
     /// What has to change first.
     pub obstacles: Vec<Obstacle>,
+    /// With several cells: the SQL that makes the change through an endpoint. The need for that is the last obstacle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statements: Option<String>,
     /// Their foreign keys that do not pair the shard keys of their tables. A trigger checks each of their rows.
     pub checked_foreign_keys: Vec<String>,
     /// Their unique keys for whose new values all other cells are asked.
@@ -94,13 +99,16 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
         };
         let mut obstacles = obstacles(client).await?;
         obstacles.extend(misplaced);
-        if client.query_opt(HAS_CELLS, &[]).await?.is_some() {
-            obstacles.extend(needs_endpoint(&tables));
-        }
+        let statements = match client.query_opt(HAS_CELLS, &[]).await? {
+            Some(_) => Some(statements(client, &tables).await?),
+            None => None,
+        };
+        obstacles.extend(tables.first().zip(statements.as_deref()).map(needs_endpoint));
         let plan = Plan {
             tables,
             reasons: BTreeMap::new(),
             obstacles,
+            statements,
             checked_unique_keys: unique_keys.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             shared_sequences,
@@ -149,7 +157,15 @@ async fn misplaced(client: &Client, tables: &[TableKind]) -> Result<Vec<Obstacle
 }
 
 /// Only an endpoint carries a change to all cells, and the daemon has no password for one.
-fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
+fn needs_endpoint((first, statements): (&TableKind, &str)) -> Obstacle {
+    Obstacle {
+        table: first.table.clone(),
+        why: "the change must reach every cell, so it needs an endpoint".to_owned(),
+        hint: format!("Run there, as the owner: {statements}"),
+    }
+}
+
+async fn statements(client: &Client, tables: &[TableKind]) -> Result<String, Error> {
     // A user reads this SQL, and `escape_literal` would write a name with a backslash as ` E'…'`.
     let text = |name: &str| format!("'{}'", name.replace('\'', "''"));
     let call = |it: &TableKind| {
@@ -174,17 +190,15 @@ fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
             (Kind::Unsharded, true) => format!("synapse.unshard_schema({name})"),
         }
     };
-    let keys = tables.iter().flat_map(|it| &it.keys_per_cell);
-    let comments = keys.map(|key| format!("COMMENT ON INDEX {} IS 'synapse: per cell'; ", escape_identifier(key)));
-    Some(Obstacle {
-        table: tables.first()?.table.clone(),
-        why: "the change must reach every cell, so it needs an endpoint".to_owned(),
-        hint: format!(
-            "Run there, as the owner: {}SELECT {};",
-            String::from_iter(comments),
-            Vec::from_iter(tables.iter().map(call)).join(", ")
-        ),
-    })
+    let mut comments = String::new();
+    for table in tables.iter().filter(|it| !it.keys_per_cell.is_empty()) {
+        let row = client
+            .query_one(PER_CELL, &[&table.table, &table.keys_per_cell])
+            .await?;
+        comments.push_str(row.try_get(0)?);
+    }
+    let calls = Vec::from_iter(tables.iter().map(call));
+    Ok(format!("{comments}SELECT {};", calls.join(", ")))
 }
 
 async fn obstacles(client: &Client) -> Result<Vec<Obstacle>, Error> {

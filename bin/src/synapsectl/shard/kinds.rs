@@ -1,10 +1,14 @@
 //! `table shard`, `table reference` and `table unshard`.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
 use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
-use synapse_bin_console::Output;
 use synapse_bin_console::columns::{row, table};
+use synapse_bin_console::{Output, explain};
+use synapse_engine_admin::change_all_cells;
+use synapse_engine_node::Dsn;
 use synapse_shard_tables::{Kind, Plan, TableKind};
 
 use super::{SCAN_TIMEOUT, shards};
@@ -17,9 +21,19 @@ pub(crate) struct Tables {
     /// The tables, with or without their schemas
     #[arg(value_name = "TABLE", required = true)]
     names: Vec<String>,
+    #[command(flatten)]
+    change: Change,
+}
+
+/// Whether a plan is carried out, and by whom.
+#[derive(Args)]
+struct Change {
     /// Make the change on all nodes
     #[arg(long)]
     confirm: bool,
+    /// With several cells: the tables' owner, at an endpoint [default: that of --config, as $PGUSER or postgres]
+    #[arg(long, env = "SYNAPSE_DSN", hide_env_values = true)]
+    dsn: Option<String>,
 }
 
 #[derive(Args)]
@@ -27,9 +41,8 @@ pub(crate) struct Sharding {
     /// The tables, with or without their schemas. Without any, --by proposes a kind for every table
     #[arg(value_name = "TABLE", required_unless_present = "by")]
     names: Vec<String>,
-    /// Make the change on all nodes
-    #[arg(long)]
-    confirm: bool,
+    #[command(flatten)]
+    change: Change,
     /// The shard key. A table that has it under another name is given as TABLE:COLUMN
     #[arg(long, value_name = "COLUMN")]
     by: Option<String>,
@@ -45,12 +58,12 @@ pub(crate) struct Sharding {
 }
 
 impl Sharding {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         if self.by_schema {
-            let (names, confirm) = (self.names, self.confirm);
-            return Tables { names, confirm }.make(Kind::Sharded, true, reach, output);
+            let (names, change) = (self.names, self.change);
+            return Tables { names, change }.make(Kind::Sharded, true, reach, output).await;
         } else if self.names.is_empty() {
-            return send(&json!({ "by": self.by, "confirm": self.confirm }), reach, output);
+            return self.change.make(json!({ "by": self.by }), reach, output).await;
         }
         let sharded = |name: &String| {
             let (table, key) = name
@@ -69,37 +82,77 @@ impl Sharding {
             })
         };
         let tables: Vec<_> = self.names.iter().map(sharded).collect::<Result<_, Failure>>()?;
-        send(&json!({ "tables": tables, "confirm": self.confirm }), reach, output)
+        self.change.make(json!({ "tables": tables }), reach, output).await
     }
 }
 
 impl Tables {
-    pub(crate) fn make(&self, kind: Kind, by_schema: bool, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    pub(crate) async fn make(
+        &self,
+        kind: Kind,
+        by_schema: bool,
+        reach: &Reach,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
         let of_name = |table: &String| TableKind {
             by_schema,
             ..TableKind::of(table, kind)
         };
         let tables = Vec::from_iter(self.names.iter().map(of_name));
-        send(&json!({ "tables": tables, "confirm": self.confirm }), reach, output)
+        self.change.make(json!({ "tables": tables }), reach, output).await
     }
 }
 
-fn send(request: &serde_json::Value, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-    let mut body = String::new();
-    reach
-        .changing("/v1/tables/kind", request)?
-        .follow(SCAN_TIMEOUT, |line| {
-            body.push_str(&line);
-            true
-        })?;
-    let plan: Plan = read(&body)?;
-    output.pass(&body, || text(&plan))?;
-    let obstacles = plan.obstacles.len();
-    ensure!(
-        plan.done && obstacles == 0,
-        Failure::not_done("nothing was changed", obstacles)
-    );
-    Ok(Exit::Done)
+impl Change {
+    async fn make(&self, mut request: serde_json::Value, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        request["confirm"] = self.confirm.into();
+        let mut body = String::new();
+        reach
+            .changing("/v1/tables/kind", &request)?
+            .follow(SCAN_TIMEOUT, |line| {
+                body.push_str(&line);
+                true
+            })?;
+        let mut plan: Plan = read(&body)?;
+        if let Some(statements) = &plan.statements {
+            // That obstacle is the daemon's, and not ours.
+            plan.obstacles.pop();
+            if self.confirm && plan.obstacles.is_empty() {
+                let changed = change_all_cells(&self.endpoint(reach)?, statements).await;
+                changed.map_err(|error| Failure::new(Exit::No, explain(&error)))?;
+                plan.done = true;
+            }
+            body = serde_json::to_string(&plan)?;
+        }
+        output.pass(&body, || text(&plan))?;
+        let obstacles = plan.obstacles.len();
+        ensure!(
+            plan.done && obstacles == 0,
+            Failure::not_done("nothing was changed", obstacles)
+        );
+        Ok(Exit::Done)
+    }
+
+    fn endpoint(&self, reach: &Reach) -> anyhow::Result<Dsn> {
+        let usage = |what: String| Failure::new(Exit::Usage, what);
+        // The error of clap would repeat a password.
+        if let Some(dsn) = &self.dsn {
+            return Ok(dsn.parse().map_err(|error| usage(format!("--dsn: {error}")))?);
+        }
+        let own = reach
+            .config()?
+            .and_then(|it| Some((it.endpoint?.listen?, it.postgres.dsn)));
+        let (address, server) =
+            own.ok_or_else(|| usage("with several cells this needs an endpoint".to_owned()).hint("name one in --dsn"))?;
+        let host = match address.ip() {
+            ip if !ip.is_unspecified() => ip,
+            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        };
+        let user = std::env::var_os("PGUSER").map_or("user=postgres", |_| "");
+        let dsn: Dsn = format!("host={host} port={} {user}", address.port()).parse()?;
+        Ok(dsn.with_database(server.database()))
+    }
 }
 
 fn text(plan: &Plan) -> String {

@@ -292,10 +292,13 @@ async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_k
     has(&said, "orders (id) = (29999) is in the cells");
     has(&said, &format!("orders (code) = ({code}) is in the cells"));
 
-    // The command gives the statement that can do its work.
+    // The command goes through the endpoint of its node.
     client.value("CREATE TABLE \"it's\" (k int PRIMARY KEY)").await;
     let said = cluster.ctl("n1", &["table", "shard", "it's:k", "--confirm"]).await;
-    let (_, sql) = said.split_once("as the owner: ").expect(&said);
-    client.value(sql.split_once(';').unwrap().0).await;
-    has(&cluster.ctl("b1", &["table", "list"]).await, "it's");
+    has(&said, "exit 0");
+    let list = cluster.ctl("b1", &["table", "list"]).await;
+    has(
+        list.lines().find(|line| line.contains("it's")).expect(&list),
+        "sharded by k",
+    );
 }

@@ -3,9 +3,55 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use synapse_engine_context::error::Error;
+use synapse_engine_identity::NodeId;
 
 /// The settings that differ between the statements of one dump.
 const KEPT: [&str; 2] = ["default_tablespace", "default_table_access_method"];
+/// A dump of 100,000 tables has about a third of this.
+const BYTES_MAX: usize = 200 << 20;
+
+/// The roles and the schema of another node.
+pub(super) struct Dump {
+    from: NodeId,
+    /// What `synapse.all_roles` returns.
+    pub(super) roles: String,
+    text: Vec<u8>,
+}
+
+impl Dump {
+    pub(super) const fn of(from: NodeId) -> Dump {
+        Dump {
+            from,
+            roles: String::new(),
+            text: Vec::new(),
+        }
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    pub(super) fn extend(&mut self, piece: &[u8]) -> Result<(), Error> {
+        if self.text.len() + piece.len() > BYTES_MAX {
+            return Err(self.unread(&Unreadable::TooLarge));
+        }
+        self.text.extend(piece);
+        Ok(())
+    }
+
+    pub(super) fn steps(&self) -> Result<Vec<Step>, Error> {
+        let steps = str::from_utf8(&self.text).map_err(Unreadable::from).and_then(steps);
+        steps.map_err(|why| self.unread(&why))
+    }
+
+    fn unread(&self, why: &Unreadable) -> Error {
+        let from = self.from;
+        Error::Refused(format!(
+            "cannot read the schema of {from}: {why}; hint: load it with pg_dump"
+        ))
+    }
+}
 
 /// A row of `synapse.join_steps`.
 #[derive(Debug, Serialize)]
@@ -17,7 +63,7 @@ pub(super) struct Step {
 
 /// Why a dump gives no steps.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unreadable {
+enum Unreadable {
     #[error("it has more than 200 MB")]
     TooLarge,
     #[error(transparent)]
@@ -28,7 +74,7 @@ pub(super) enum Unreadable {
     Outside,
 }
 
-pub(super) fn steps(dump: &str) -> Result<Vec<Step>, Unreadable> {
+fn steps(dump: &str) -> Result<Vec<Step>, Unreadable> {
     // Only psql knows these two lines. Their key is random.
     let restricts = dump.lines().find(|line| !line.is_empty() && !line.starts_with("--"));
     let dump = match restricts.and_then(|line| line.strip_prefix("\\restrict ")) {

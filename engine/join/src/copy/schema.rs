@@ -9,12 +9,11 @@ use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{ask, ask_one};
+use synapse_engine_membership::Membership;
 use tokio_postgres::Client;
 
-use super::dump::{self, Unreadable};
-
-/// A dump of 100,000 tables has about a third of this.
-const DUMP_BYTES_MAX: usize = 200 << 20;
+use super::dump::Dump;
+use super::of_main;
 
 /// How far the schema of this database is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,13 +50,37 @@ impl Schema {
     pub(super) async fn before_rows(self, shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
         if self == Schema::Wanted {
             tell(shared, format!("reads the schema of {from}"));
-            plan(shared, from, client).await?;
+            plan(shared, client, &fetch(shared, from).await?).await?;
         }
         if self != Schema::Outdated {
             take_steps(shared, client, "schema").await?;
             client.batch_execute("SELECT synapse.defer_constraints()").await?;
         }
         Ok(())
+    }
+
+    /// Nothing holds the changes of `main` back. `cell add` compares the two schemas while it does.
+    pub(super) async fn take_of_main(
+        self,
+        shared: &Shared,
+        membership: &Membership,
+        client: &Client,
+    ) -> Result<(), Error> {
+        if self == Schema::Wanted {
+            let from = of_main::source(membership)?;
+            tell(shared, format!("reads the schema of {}", from.node));
+            match of_main::fetch(membership, from).await? {
+                Some(dump) => {
+                    plan(shared, client, &dump).await?;
+                    tracing::info!(from = %from.node, "took the schema of main for this cell; creating it");
+                }
+                None => tracing::warn!(
+                    from = %from.node,
+                    "main is too old to give this cell its roles and schema; hint: load them with pg_dumpall and pg_dump"
+                ),
+            }
+        }
+        take_steps(shared, client, "schema").await
     }
 
     pub(super) async fn after_rows(self, shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
@@ -87,29 +110,28 @@ fn tell(shared: &Shared, what: String) {
     shared.joining.change(|progress| progress.waits = Some(what));
 }
 
-async fn plan(shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
-    let (mut asked, mut text) = (ask(shared, from, Request::CopySchema).await?, Vec::new());
+async fn fetch(shared: &Arc<Shared>, from: NodeId) -> Result<Dump, Error> {
+    let (mut asked, mut dump) = (ask(shared, from, Request::CopySchema).await?, Dump::of(from));
     let Some(Answer::Roles(roles)) = asked.next().await? else {
         return Err(AskError::unexpected_answer(from).into());
     };
-    let unread = |why: Unreadable| {
-        Error::Refused(format!(
-            "cannot read the schema of {from}: {why}; hint: load it with pg_dump"
-        ))
-    };
+    dump.roles = roles;
     while let Some(answer) = asked.next().await? {
         let Answer::CopyRows(piece) = answer else {
             return Err(AskError::unexpected_answer(from).into());
         };
-        text.extend(piece);
-        if text.len() > DUMP_BYTES_MAX {
-            return Err(unread(Unreadable::TooLarge));
-        }
+        dump.extend(&piece)?;
     }
-    let steps = str::from_utf8(&text).map_err(Unreadable::from).and_then(dump::steps);
-    let steps = serde_json::to_string(&steps.map_err(unread)?).expect("plain data");
+    Ok(dump)
+}
+
+async fn plan(shared: &Shared, client: &Client, dump: &Dump) -> Result<(), Error> {
+    let steps = serde_json::to_string(&dump.steps()?).expect("plain data");
     let sql = "SELECT synapse.plan_schema($1, $2::text::jsonb, $3::text::jsonb)";
-    for row in client.query(sql, &[&&shared.schema.key[..], &roles, &steps]).await? {
+    for row in client
+        .query(sql, &[&&shared.schema.key[..], &dump.roles, &steps])
+        .await?
+    {
         let why: &str = row.try_get(0)?;
         tracing::warn!(why, "a part of the roles was left out; hint: synapsectl schema diff");
     }

@@ -14,6 +14,16 @@ fn a_token_reads_back_and_needs_no_quotes_in_a_shell() {
 }
 
 #[test]
+fn a_cell_reads_back_and_earlier_versions_read_the_rest() {
+    let (plain, cell) = (token(), Some("b".parse().unwrap()));
+    let token = JoinToken { cell, ..plain.clone() };
+    let text = token.to_string();
+    assert_eq!(text.parse(), Ok(token));
+    let bytes = URL_SAFE_NO_PAD.decode(&text[MARK.len()..]).unwrap();
+    assert_eq!(postcard::from_bytes(&bytes[..bytes.len() - 4]), Ok(plain));
+}
+
+#[test]
 fn a_token_that_was_not_copied_whole_says_so() {
     let text = token().to_string();
     assert_eq!(text[1..].parse::<JoinToken>(), Err(InvalidToken::Other));

@@ -10,7 +10,7 @@ use synapse_engine_context::sql;
 use tokio::process::Command;
 use tokio::sync::mpsc;
 
-const PIECE_BYTES: usize = 256 << 10;
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// A later version may have more key words.
 const OPTIONS: [&str; 8] = [
     "--schema-only",
@@ -22,20 +22,31 @@ const OPTIONS: [&str; 8] = [
     "--lock-wait-timeout=10s",
     "--no-password",
 ];
+const ROLES: &str = "SELECT synapse.all_roles(), synapse.all_mappings()";
 const VIEWS: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm' AND";
 /// The newest 50 MB, which bounds the memory of both nodes.
 const HISTORY: &str = "SELECT line FROM (SELECT place, line, sum(octet_length(line)) OVER (ORDER BY place DESC) AS bytes \
     FROM synapse.ddl_history h, concat(to_jsonb(h), chr(10)) AS line) AS lines WHERE bytes < 50e6 ORDER BY place";
 
-pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+/// The roles and the schema of this node.
+#[derive(derive_more::Debug)]
+#[debug("Dump of {} bytes", text.len())]
+pub(super) struct Dump {
+    /// What `synapse.all_roles` returns.
+    pub(super) roles: String,
+    pub(super) text: Bytes,
+}
+
+pub(super) async fn send_dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+    let Dump { roles, text } = dump(shared).await?;
+    send(parts, Answer::Roles(roles)).await?;
+    send_text(parts, &text).await
+}
+
+pub(super) async fn dump(shared: &Shared) -> Result<Dump, Error> {
     let (client, dsn) = (sql::connect(shared, "copy").await?, &shared.config.postgres.dsn);
-    let row = client
-        .query_one(
-            "SELECT synapse.all_roles(), current_setting('server_version_num')::oid, synapse.all_mappings()",
-            &[],
-        )
-        .await?;
-    let major = row.try_get::<_, u32>(1)? / 10_000;
+    let version = "SELECT current_setting('server_version_num')::oid";
+    let major = client.query_one(version, &[]).await?.try_get::<_, u32>(0)? / 10_000;
     let program = synapse_backup_restore::programs_of(major, "pg_dump").ok_or_else(|| {
         Error::Refused(format!(
             "it finds no pg_dump of PostgreSQL {major}; hint: install it, or put it into the daemon's PATH"
@@ -51,9 +62,14 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
     if !done.status.success() {
         return Err(Error::TryAgain(String::from_utf8_lossy(&done.stderr).trim().to_owned()));
     }
-    send(parts, Answer::Roles(row.try_get(0)?)).await?;
-    send_text(parts, &done.stdout).await?;
-    send_text(parts, row.try_get::<_, &str>(2)?.as_bytes()).await
+    // Afterwards, so that they include a role that was created meanwhile, and owns something.
+    let row = client.query_one(ROLES, &[]).await?;
+    let mut text = done.stdout;
+    text.extend(row.try_get::<_, &str>(1)?.as_bytes());
+    Ok(Dump {
+        roles: row.try_get(0)?,
+        text: text.into(),
+    })
 }
 
 pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{Fingerprint, NodeId};
+use synapse_engine_identity::{CellName, Fingerprint, NodeId};
 use synapse_engine_membership::{CertificatesView, Revoked};
 use synapse_engine_transport::cert::Authority;
 
@@ -27,6 +27,9 @@ pub(crate) async fn list(daemon: Arc<Daemon>) -> Json<Option<CertificatesView>> 
 #[serde(deny_unknown_fields)]
 pub(crate) struct AddRequest {
     node: Option<NodeId>,
+    /// The cell that it joins. Without one, that of the member that it replaces, or what its configuration says.
+    #[serde(default)]
+    cell: Option<CellName>,
     #[serde(default = "valid")]
     valid_seconds: u64,
 }
@@ -45,12 +48,16 @@ pub(crate) struct Added {
 /// Makes a token with which one node can join.
 pub(crate) async fn add(
     daemon: Arc<Daemon>,
-    AddRequest { node, valid_seconds }: AddRequest,
+    AddRequest {
+        node,
+        cell,
+        valid_seconds,
+    }: AddRequest,
 ) -> Result<Json<Added>, Failure> {
     if !(1..=VALID_MAX).contains(&valid_seconds) {
         return Err(Failure::usage("valid_seconds: expected 1 second to 30 days"));
     }
-    let adding = Arc::clone(&daemon.membership).add_node(node, Duration::from_secs(valid_seconds));
+    let adding = Arc::clone(&daemon.membership).add_node(node, cell, Duration::from_secs(valid_seconds));
     let (token, expires) = adding.await?;
     Ok(Json(Added {
         node,

@@ -37,7 +37,7 @@ pub(crate) async fn obstacles(
             .map(|rest| format!("{} more", rest + 1));
         let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
         obstacles.push(format!(
-            "its schema is not that of main: {named}; hint: give an empty database there the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
+            "its schema is not that of main: {named}; hint: make the missing changes there, with synapse.cell. A cell whose empty servers join with `synapsed join --admin-dsn` begins with that schema"
         ));
     }
     let session = node.session().await?;
