@@ -142,11 +142,20 @@ pub enum Command {
         /// The cell.
         cell: CellName,
     },
+    /// A node that has the restored rows of a lost cell becomes its only member. Since version 6.
+    BeginAgain {
+        /// The node.
+        node: Origin,
+        /// The cell. It may have ended.
+        cell: CellName,
+    },
 }
 
 impl Command {
     /// The version of the commands that this program knows. All members must know a command before it is proposed.
-    pub const VERSION: u16 = 5;
+    pub const VERSION: u16 = 6;
+    /// The version from which on members know that a cell can begin again.
+    pub const BEGIN_AGAIN: u16 = 6;
     /// The version from which on members know places without a range.
     pub const WITHOUT_RANGE: u16 = 5;
     /// The version from which on members know cells.

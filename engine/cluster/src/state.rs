@@ -218,6 +218,7 @@ impl State {
             } => self.begin_term(lease, *epoch, *inherited),
             Command::JoinCell { node, cell } => self.join(*node, *cell, self.places),
             Command::JoinWithoutRange { node, cell } => self.join(*node, *cell, self.places_for(*cell)),
+            Command::BeginAgain { node, cell } => self.begin_again(*node, *cell),
         }
     }
 

@@ -154,15 +154,37 @@ impl State {
         if self.members(cell).contains(origin) {
             return Ok(false);
         }
+        self.require_new(origin)?;
+        if self.cells.get(&cell).is_some_and(|it| it.members.count() == 0) {
+            return Err(Refusal::CellEnded(cell));
+        }
+        self.add(origin, cell, places)
+    }
+
+    /// The cell keeps its terms and the place of its writers. Its former members have left nothing.
+    pub(super) fn begin_again(&mut self, origin: Origin, cell: CellName) -> Result<bool, Refusal> {
+        if self.members(cell).contains(origin) {
+            return Ok(false);
+        }
+        let mut next = self.clone();
+        self.members(cell).origins().for_each(|lost| next.take_out(lost, cell));
+        next.require_new(origin)?;
+        next.add(origin, cell, next.places_for(cell))?;
+        *self = next;
+        Ok(true)
+    }
+
+    fn require_new(&self, origin: Origin) -> Result<(), Refusal> {
         if self.cell_of(origin.node).is_some() {
             return Err(Refusal::NameTaken(origin.node));
         }
         if self.removed_from(origin).is_some() {
             return Err(Refusal::Removed(origin));
         }
-        if self.cells.get(&cell).is_some_and(|it| it.members.count() == 0) {
-            return Err(Refusal::CellEnded(cell));
-        }
+        Ok(())
+    }
+
+    fn add(&mut self, origin: Origin, cell: CellName, places: u16) -> Result<bool, Refusal> {
         if !cell.is_main() && self.cells.is_empty() && self.commands() < Command::CELLS {
             return Err(Refusal::CellsUnknown);
         }
@@ -195,6 +217,11 @@ impl State {
         if cell.is_main() && self.members.count() == 1 {
             return Err(Refusal::LastMember(origin.node));
         }
+        self.take_out(origin, cell);
+        Ok(true)
+    }
+
+    fn take_out(&mut self, origin: Origin, cell: CellName) {
         let (members, terms) = self.cell_mut(cell);
         members.apply(&MemberChange::Remove(origin));
         terms.remove(origin);
@@ -206,6 +233,5 @@ impl State {
         self.trust.retire(&names);
         // It may still act under its leases for a while. Others wait until they have run out, as they do for a dead
         // holder, so the leases stay as they are.
-        Ok(true)
     }
 }

@@ -256,6 +256,14 @@ fn what_version_5_wrote_is_read_and_written_the_same() {
 }
 
 #[test]
+fn what_version_6_wrote_is_read_and_written_the_same() {
+    golden(
+        include_str!("golden-v6.commands.json"),
+        include_str!("golden-v6.state.json"),
+    );
+}
+
+#[test]
 fn only_the_present_holder_of_the_lease_begins_a_term() {
     let list: Vec<Command> = serde_json::from_str(include_str!("golden-v3.commands.json")).unwrap();
     let mut state = State::default();

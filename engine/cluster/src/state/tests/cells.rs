@@ -56,6 +56,22 @@ fn a_name_is_in_one_cell_and_a_cell_that_has_ended_stays_so() {
 }
 
 #[test]
+fn a_cell_begins_again_with_one_node_and_none_of_the_lost_returns() {
+    let mut state = upgraded();
+    assert_eq!(state.apply(&Command::join(life("n3", 1), cell("b"))), Reply::Changed);
+    assert_eq!(state.apply(&remove("n3", 1)), Reply::Changed);
+    let again = |node, of| Command::BeginAgain { node, cell: cell(of) };
+    let (n1, n3) = (life("n1", 2), life("n3", 2));
+    assert_eq!(refusal(&mut state, &again(n1, "b")), Refusal::NameTaken(n1.node));
+    for (node, of) in [(n3, "b"), (n1, "main")] {
+        assert_eq!(state.apply(&again(node, of)), Reply::Changed);
+        assert_eq!(Vec::from_iter(state.members(cell(of)).origins()), [node]);
+        assert!(state.members(cell(of)).is_counted(node.node));
+    }
+    assert_eq!(refusal(&mut state, &join("n2", 1)), Refusal::Removed(life("n2", 1)));
+}
+
+#[test]
 fn max_nodes_bounds_one_cell_and_not_several() {
     let beyond = |name: &str, of: &str| Command::JoinWithoutRange {
         node: life(name, 1),
@@ -117,6 +133,7 @@ fn of_cells() -> impl Strategy<Value = (Command, Origin)> {
         3 => (node(), any_cell()).prop_map(|(node, cell)| (Command::join(node, cell), node)),
         1 => node().prop_map(move |node| member(MemberChange::Remove(node), node)),
         3 => (node(), any_cell()).prop_map(|(node, cell)| (Command::JoinWithoutRange { node, cell }, node)),
+        1 => (node(), any_cell()).prop_map(|(node, cell)| (Command::BeginAgain { node, cell }, node)),
         1 => node().prop_map(|node| (Command::GiveUp(node), node)),
         2 => (node(), node()).prop_map(move |(joiner, by)| member(MemberChange::Count { joiner, by: by.node }, by)),
         2 => (node(), node(), 0..9u64).prop_map(move |(removed, by, asked)| {
