@@ -1,7 +1,7 @@
 //! The physical WAL of PostgreSQL 14 to 18: bytes in, checked records out.
 //!
 //! *What it is.* [`Reader`] follows WAL page by page and returns its [`Record`]s. It checks each one: its place in the
-//! chain, its CRC-32C, all its lengths. [`control`], [`transaction`], [`storage`] and [`blocks`] read what a record
+//! chain, its CRC-32C, all its lengths. [`control`], [`transaction`], [`storage`], [`heap`] and [`blocks`] read what a record
 //! contains. [`Rmgr`] and [`RecordKind`] name it, [`describe`] prints it in the words of `pg_waldump`, and [`Stats`]
 //! counts it. [`WalFile`] and [`TimelineHistory`] read and write the names and the history files of `pg_wal`.
 //!
@@ -50,6 +50,8 @@ mod list;
 pub mod blocks;
 pub mod control;
 pub mod describe;
+pub mod heap;
+mod message;
 pub mod storage;
 pub mod tablespace;
 pub mod transaction;
@@ -64,6 +66,7 @@ pub use history::{Branch, InvalidHistory, TimelineHistory};
 pub use kind::RecordKind;
 pub use layout::BlockRefs;
 pub use list::{Item, Items, List};
+pub use message::LogicalMessage;
 pub use page::{LONG_HEADER_BYTES, LongHeader, PAGE_BYTES, PageHeader, SHORT_HEADER_BYTES};
 pub use reader::{Feed, InvalidStart, Pending, Reader};
 pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};

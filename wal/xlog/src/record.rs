@@ -162,7 +162,8 @@ impl<'a> Record<'a> {
     }
 
     /// The error for a fault in its contents.
-    pub(crate) fn error(&self, fault: Fault) -> Error {
+    #[must_use]
+    pub fn error(&self, fault: Fault) -> Error {
         Error {
             lsn: self.lsn,
             judged_to: self.next,

@@ -1,7 +1,7 @@
 //! Origins and messages of logical replication (`access/rmgrdesc/replorigindesc.c`, `logicalmsgdesc.c`).
 
 use crate::cursor::Cursor;
-use crate::{Fault, Record};
+use crate::{Fault, LogicalMessage, Record};
 
 pub(super) fn of_origin(record: &Record<'_>) -> Result<String, Fault> {
     let mut cursor = Cursor::new("replication origin", record.main_data());
@@ -20,27 +20,17 @@ pub(super) fn of_message(record: &Record<'_>) -> Result<String, Fault> {
     if record.kind().operation() != 0x00 {
         return Ok(String::new());
     }
-    let mut cursor = Cursor::new("logical message", record.main_data());
-    // The database it was sent from.
-    cursor.skip(4)?;
-    let kind = if cursor.flag()? {
+    let message = LogicalMessage::decode(record)?;
+    let kind = if message.is_transactional {
         "transactional"
     } else {
         "non-transactional"
     };
-    cursor.skip(3)?;
-    let (prefix_bytes, bytes) = (length(&mut cursor)?, length(&mut cursor)?);
-    let prefix = cursor.take(prefix_bytes)?;
-    let prefix = String::from_utf8_lossy(prefix.strip_suffix(b"\0").unwrap_or(prefix));
-    let payload = hexadecimal(cursor.take(bytes)?);
+    let prefix = String::from_utf8_lossy(message.prefix);
+    let (bytes, payload) = (message.content.len(), hexadecimal(message.content));
     Ok(format!(
         "{kind}, prefix \"{prefix}\"; payload ({bytes} bytes): {payload}"
     ))
-}
-
-fn length(cursor: &mut Cursor<'_>) -> Result<usize, Fault> {
-    let length = cursor.i64()?;
-    usize::try_from(length).map_err(|_| cursor.field(8, "a length of at least 0", length))
 }
 
 /// `01 FE`. A message may have megabytes, which `format!` for each byte would make slow.

@@ -8,6 +8,7 @@ use super::writer::Writer;
 use crate::blocks::changes;
 use crate::control::Control;
 use crate::describe::describe;
+use crate::heap::RowChange;
 use crate::storage::Storage;
 use crate::transaction::Transaction;
 use crate::{Event, Reader, Record, Stats, Version};
@@ -30,6 +31,11 @@ fn ask(record: &Record<'_>, stats: &mut Stats) {
     let whole = Control::read(record).is_ok() && Storage::read(record).is_ok();
     if let Ok(Some(transaction)) = Transaction::read(record) {
         assert!(format!("{transaction:?}").len() < 100 * record.bytes().len() + 1_000);
+    }
+    for row in crate::heap::rows(record).unwrap_or_default() {
+        let (RowChange::Written(mut columns) | RowChange::Deleted(mut columns)) = row;
+        let values = std::iter::from_fn(|| columns.int4().and(columns.varlena()).ok());
+        assert!(values.count() < record.bytes().len());
     }
     assert!(told <= 3 * record.bytes().len() || !ends || !whole);
 }
