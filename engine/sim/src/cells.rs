@@ -1,6 +1,6 @@
 //! Runs all that two or three cells do together, at once, while nodes and endpoints fail.
 //!
-//! The code is the daemon's for moves and loans of ids (`shard/map`), for commits in several cells, restore points and deadlocks (`shard/twophase`),
+//! The code is the daemon's for moves and loans of ids (`shard/map`), for commits in several cells, restores and deadlocks (`shard/twophase`),
 //! and for the snapshots of reads. Clients write sharded and reference rows, and change the schema.
 //!
 //! A server is a model of locks and prepared transactions. A cell is a model of what the other worlds prove: a log whose end may
@@ -17,6 +17,7 @@ mod cell;
 mod claims;
 mod clients;
 mod counts;
+mod cut;
 mod database;
 mod departures;
 mod failover;
@@ -69,6 +70,7 @@ pub fn run(seed: u64, setup: Setup) -> Result<Counts, Broken> {
     }
     if world.runs(Workload::Points) {
         world.spawn(point::keep(Rc::clone(&world)));
+        world.spawn(cut::keep(Rc::clone(&world)));
     }
     if world.runs(Workload::Loans) {
         world.spawn(loans::draw(Rc::clone(&world)));

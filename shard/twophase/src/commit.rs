@@ -23,6 +23,10 @@ pub trait Branch {
     fn decide(&mut self, prepared: PreparedBranch, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
     /// Commits the prepared branch. Returns when clients of its cell see it.
     fn finish(&mut self, prepared: PreparedBranch) -> impl Future<Output = ()>;
+    /// Whether its server may have written the commit that [`Branch::decide`] has called aborted.
+    fn may_be_void(&self) -> bool;
+    /// Has its cell's writer end the prepared branch, and leaves nothing to roll back.
+    fn leave_to_writer(&mut self, prepared: PreparedBranch) -> impl Future<Output = ()>;
     /// Commits a branch that has only read.
     fn release(&mut self) -> impl Future<Output = ()>;
     /// Rolls back what is open or prepared, as far as it can.
@@ -116,6 +120,9 @@ async fn two_phases<B: Branch>(
     let outcome = deciding_branch.decide(prepared, &cells).await;
     if matches!(outcome, Outcome::Committed) {
         join_all(others.iter_mut().map(|branch| branch.finish(prepared))).await;
+    } else if matches!(outcome, Outcome::Aborted(_)) && kind == CommitKind::Rows && deciding_branch.may_be_void() {
+        // An archive may have that decision. Only a writer can drop the stored rows before their locks are free.
+        join_all(others.iter_mut().map(|branch| branch.leave_to_writer(prepared))).await;
     }
     outcome
 }

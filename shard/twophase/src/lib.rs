@@ -20,12 +20,14 @@
 //! - **A late commit is known.** Before a writer says that a final commit has not happened, it hears each member that may have made it.
 //! - **A decision outlives its prepared branches.** It is forgotten when none of them is stored any more.
 //! - **Whole at the point.** A restore point of all cells has a transaction in each of its cells, or in none. See [`mark_all`].
+//! - **Whole at any moment.** So has a restore to any later moment. See [`Cut`].
 //!
 //! *What it is not.* It knows no SQL, and does not choose a statement's cell.
 //!
 //! *Where to start.* [`commit`], then [`Settler::settle`].
 
 mod commit;
+mod cut;
 mod point;
 mod prepared;
 mod request;
@@ -33,6 +35,7 @@ mod settle;
 mod waits;
 
 pub use commit::{Branch, Outcome, Vote, commit, deciding_cell};
+pub use cut::{Cut, Logs, Note, Unmet};
 pub use point::{Point, mark_all};
 pub use prepared::{CommitKind, Id, PreparedBranch};
 pub use request::WriterRequest;

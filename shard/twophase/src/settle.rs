@@ -246,8 +246,9 @@ impl Settler {
         match (is_prepared, decision) {
             (true, Decision::Committed) => host.end(branch, true).await?,
             (true, Decision::Aborted) => {
-                host.end(branch, false).await?;
+                // A restore that has a void decision would write the stored rows over what was committed after the rollback.
                 host.take(branch, false).await?;
+                host.end(branch, false).await?;
             }
             (false, Decision::Committed) if branch.kind == CommitKind::Final => {
                 if !host.open_anywhere(&[branch.id]).await?.is_empty() {

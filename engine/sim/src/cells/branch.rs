@@ -24,6 +24,8 @@ pub(super) struct Connection {
     id: Id,
     /// Whether its commit can reach the next writer late.
     is_final: bool,
+    /// Whether it has sent its commit.
+    has_decided: bool,
     /// False if the client is warned that the cell does not show its prepared branch yet.
     pub(super) is_seen: bool,
 }
@@ -38,6 +40,7 @@ impl Connection {
             holds_lock: false,
             id: Id(0),
             is_final: false,
+            has_decided: false,
             is_seen: true,
             number,
             term,
@@ -90,6 +93,15 @@ impl Connection {
         let (number, id) = (self.number, self.id);
         let carry = async move |world: &World, term: &Term, _: &Session| parts::carry(world, number, term, id).await;
         self.run(carry).await == Ok(true) && self.commit_prepared().await
+    }
+
+    async fn until_settled(&self, id: Id) -> bool {
+        let has_ended = || {
+            let term = self.world.cells[self.number].term();
+            term.urgent.set(Some(id));
+            term.is_open() && term.node.prepared() & bit(id) == 0
+        };
+        self.world.soon(has_ended).await
     }
 
     async fn commit_prepared(&mut self) -> bool {
@@ -219,6 +231,7 @@ impl Branch for Connection {
             session.end();
             Some(world.cells[number].commit(term, commit))
         };
+        self.has_decided = true;
         let is_early = world.has(Mutant::SecondPhaseEarly) && !others.is_empty();
         let has_committed = match self.run(decide).await {
             Ok(_) if is_carried => self.commit_carried().await,
@@ -239,13 +252,16 @@ impl Branch for Connection {
         if is_done || self.world.has(Mutant::ToldBeforeFinished) {
             return;
         }
-        let number = self.number;
-        let has_ended = || {
-            let term = self.world.cells[number].term();
-            term.urgent.set(Some(id));
-            term.is_open() && term.node.prepared() & bit(id) == 0
-        };
-        self.is_seen = self.world.soon(has_ended).await;
+        self.is_seen = self.until_settled(id).await;
+    }
+
+    fn may_be_void(&self) -> bool {
+        self.has_decided && !self.world.has(Mutant::UnlockedBeforeDropped)
+    }
+
+    async fn leave_to_writer(&mut self, PreparedBranch { id, .. }: PreparedBranch) {
+        self.session = None;
+        self.until_settled(id).await;
     }
 
     async fn release(&mut self) {

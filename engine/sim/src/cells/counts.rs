@@ -72,6 +72,12 @@ pub enum Event {
     /// All cells were marked.
     #[error("restore points")]
     Point,
+    /// Archives that end anywhere were made to fit.
+    #[error("restores to a moment")]
+    Cut,
+    /// Such a restore has committed a branch from its stored rows.
+    #[error("parts that a restore has committed")]
+    CommittedAtCut,
     /// The snapshots of several cells have agreed.
     #[error("accepted reads of several cells")]
     Accepted,

@@ -45,6 +45,12 @@ pub enum Law {
     /// A restore leaves out the rows that a cell does not serve.
     #[error("a restore point has each shard once, each transaction whole or not at all, and none that is void")]
     WholeAtThePoint,
+    /// The archive of a former writer may bring back a commit that has become void.
+    #[error("a restore has each shard once and each transaction whole or not at all, wherever the archives end")]
+    WholeAtAnyMoment,
+    /// But for a final branch or a switch of shards that is half done, and a lost writer.
+    #[error("a restore keeps all that the writers had archived at one moment")]
+    ArchivedIsKept,
     /// Each write stands for the import of an id.
     #[error("a sequence has passed the ids of all cells")]
     IdsNeverMeet,

@@ -188,6 +188,16 @@ pub enum Mutant {
     ReleasedWithoutQuorum,
     /// A point is made while a final branch is open.
     FinalPartAtPoint,
+    /// Each cell is restored to the end of its archive.
+    ArchivesTakenWhole,
+    /// A restore rolls back every open branch, as it does at a point.
+    DecidedRolledBack,
+    /// It does not see that a branch was dropped.
+    DroppedUnseen,
+    /// It does not see that shards have moved.
+    MoveUnseen,
+    /// After a void decision the endpoint rolls the prepared branches back, whose rows are still stored.
+    UnlockedBeforeDropped,
 
     /// A commit in several cells leaves no note for the digests.
     NoDigest,

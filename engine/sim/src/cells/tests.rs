@@ -53,6 +53,8 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Failover,
         Event::Replaced,
         Event::Point,
+        Event::Cut,
+        Event::CommittedAtCut,
         Event::Ordered,
         Event::Short,
         Event::Rejected,
@@ -148,6 +150,17 @@ fn each_promise_in_a_move_is_needed() {
         (Mutant::ReadersNotAwaited, Law::ReadersRowsStay),
         (Mutant::ChangedUnderMove, Law::OneSchema),
         (Mutant::OwnCellAsked, Law::IdsNeverMeet),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_restore_to_a_moment_is_needed() {
+    find_each(&[
+        (Mutant::ArchivesTakenWhole, Law::WholeAtAnyMoment),
+        (Mutant::DecidedRolledBack, Law::WholeAtAnyMoment),
+        (Mutant::DroppedUnseen, Law::WholeAtAnyMoment),
+        (Mutant::MoveUnseen, Law::WholeAtAnyMoment),
+        (Mutant::UnlockedBeforeDropped, Law::WholeAtAnyMoment),
     ]);
 }
 

@@ -108,6 +108,9 @@ pub(super) fn judge(world: &World) {
     for (has, lacks) in world.points.borrow().iter().map(|it| it.compare(&tried)) {
         world.require(Law::WholeAtThePoint, has & (lacks | !committed) == 0);
     }
+    for (has, lacks) in super::cut::restore_all(world).iter().map(|it| it.compare(&tried)) {
+        world.require(Law::WholeAtAnyMoment, has & lacks == 0);
+    }
     for read in world.reads.borrow().iter() {
         let ((has, lacks), has_several) = (read.compare(&tried), read.written != [None; CELLS_MAX]);
         let void = if has_several {

@@ -10,6 +10,7 @@ use synapse_shard_map::{Placement, ShardSet, Version};
 use synapse_shard_twophase::{Id, Name, Outcome, PreparedBranch};
 
 use super::cell::Cell;
+use super::cut::Archives;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};
 use super::departures::Journeys;
 use super::faults::Aim;
@@ -69,6 +70,8 @@ pub(super) struct World {
     /// The names that endpoints have given to processes.
     pub(super) names: RefCell<BTreeMap<u32, Name>>,
     pub(super) points: RefCell<Vec<Seen>>,
+    /// How far all writers had come at some moments.
+    pub(super) moments: RefCell<Vec<Archives>>,
     /// The reads that were accepted.
     pub(super) reads: RefCell<Vec<Seen>>,
     /// Where the sequence of [`ids`](super::ids) stands, and how often its node has heard all cells.
@@ -141,6 +144,7 @@ impl World {
             promised: RefCell::default(),
             names: RefCell::default(),
             points: RefCell::default(),
+            moments: RefCell::default(),
             reads: RefCell::default(),
             sequence: Shared::new(0),
             looks: Shared::new(0),

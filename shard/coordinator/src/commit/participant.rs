@@ -37,6 +37,8 @@ pub(super) struct Participant<'a, H, T> {
 pub(super) enum State {
     Open,
     Prepared(PreparedBranch),
+    /// Its commit has got no answer, and does not stand.
+    Void,
     Ended,
 }
 
@@ -131,7 +133,10 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
                 *lock(&self.commit.warning) = late;
                 Outcome::Committed
             }
-            Ok(None) => Outcome::Aborted(Failure::Lost),
+            Ok(None) => {
+                self.state = State::Void;
+                Outcome::Aborted(Failure::Lost)
+            }
             Err(problem) => Outcome::Unknown(Failure::Refused(problem)),
         }
     }
@@ -260,6 +265,19 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         self.commit_prepared(branch, may_commit).await;
     }
 
+    fn may_be_void(&self) -> bool {
+        matches!(self.state, State::Void)
+    }
+
+    async fn leave_to_writer(&mut self, branch: PreparedBranch) {
+        self.state = State::Ended;
+        let is_settled = self.until_settled(branch.id).await;
+        tracing::debug!(%branch, is_settled, "the decision of a prepared branch is void");
+        if !self.commit.is_quick {
+            self.connection.close();
+        }
+    }
+
     async fn release(&mut self) {
         if let Some(failure) = self.commit.asker.end(self.connection, "COMMIT").await {
             tracing::debug!(?failure, "a branch that has only read has not committed");
@@ -279,7 +297,7 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
                     self.connection.close();
                 }
             }
-            State::Ended => {}
+            State::Void | State::Ended => {}
         }
     }
 }
