@@ -17,8 +17,9 @@ x-service: &service
 x-postgres: &postgres
   <<: [*service, *settings]
   image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
+  secrets: [postgres_password]
   environment:
-    POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?run ./up, or set it in .env}
+    POSTGRES_PASSWORD_FILE: /run/secrets/postgres_password
     POSTGRES_DB: ${POSTGRES_DB:-app}
     POSTGRES_INITDB_ARGS: --data-checksums
     PGDATA: /var/lib/postgresql/node

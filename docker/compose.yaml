@@ -10,8 +10,9 @@ x-postgres: &postgres
   <<: *service
   image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
   command: [postgres, -c, wal_level=logical, -c, track_commit_timestamp=on]
+  secrets: [postgres_password]
   environment:
-    POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?run ./up, or set it in .env}
+    POSTGRES_PASSWORD_FILE: /run/secrets/postgres_password
     POSTGRES_DB: ${POSTGRES_DB:-app}
     POSTGRES_INITDB_ARGS: --data-checksums
     PGDATA: /var/lib/postgresql/node # the images of 17 and 18 differ in their default
@@ -100,8 +101,9 @@ services:
   grafana:
     <<: *service
     image: ${GRAFANA_IMAGE:-grafana/grafana:11.6.0}
+    secrets: [grafana_password]
     environment:
-      GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:?run ./up, or set it in .env}
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana_password
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/provisioning/dashboards/synapse.json
     ports: ["${BIND:-127.0.0.1}:${GRAFANA_PORT:-3000}:3000"]
     volumes:
@@ -134,6 +136,14 @@ services:
       start_period: 24h
     ports: ["${BIND:-127.0.0.1}:${RESTORED_PORT:-5440}:5432"]
     volumes: *restored
+
+# As files they are in no container's environment, which `docker inspect` and each of its processes would show.
+secrets:
+  postgres_password: { environment: POSTGRES_PASSWORD }
+  grafana_password: { environment: GRAFANA_PASSWORD }
+x-required:
+  - ${POSTGRES_PASSWORD:?run ./up, or set it in .env}
+  - ${GRAFANA_PASSWORD:?run ./up, or set it in .env}
 
 volumes:
   pg1:

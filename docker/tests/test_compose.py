@@ -55,6 +55,7 @@ def conflict(table, columns, on_n1, on_n2):
 class Cluster(unittest.TestCase):
     def test_the_ports_take_the_password_of_dot_env_and_no_other(self):
         password = re.search("POSTGRES_PASSWORD=(.+)", (COPY / ".env").read_text())[1]
+        self.assertNotIn(password, run("docker", "inspect", "synapse-pg1-1"))
         for port in 5432, 5433, 5434:
             psql = "psql", f"postgresql://postgres@127.0.0.1:{port}/app", "-c", "INSERT INTO visits (place) VALUES ('outside')"
             run(*psql, env={"PGPASSWORD": password})
