@@ -184,3 +184,17 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The last backup of {{ $labels.instance }} failed"
+
+      - alert: SynapseRowsDiffer
+        expr: synapse_rows_differ == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The scheduled comparison has found rows that differ in the cell of {{ $labels.instance }}"
+
+      - alert: SynapseCheckFailed
+        expr: synapse_check_failed == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled {{ $labels.check }} of {{ $labels.instance }} has failed"

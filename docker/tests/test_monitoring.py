@@ -64,6 +64,8 @@ CASES = {
     "SynapseArchiveGap": ("synapse_archive_gaps", 0, 1),
     "SynapseBackupOld": ("synapse_backup_age_seconds", 25 * 3600, "+Inf"),
     "SynapseBackupFailed": ("synapse_backup_failed", 0, 1),
+    "SynapseRowsDiffer": ("synapse_rows_differ", 0, 1),
+    "SynapseCheckFailed": ("synapse_check_failed", 0, 1),
 }
 
 

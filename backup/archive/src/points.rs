@@ -34,6 +34,20 @@ impl Archive {
         Ok(points)
     }
 
+    /// When its points were made, the newest first.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn point_times(&self) -> Result<Vec<Moment>> {
+        let time = |object| {
+            let Object::Point { time, .. } = object else {
+                return None;
+            };
+            Some(Moment(time))
+        };
+        Ok(self.point_objects().await?.into_iter().filter_map(time).collect())
+    }
+
     /// The newest point up to a time, or with a name, or for `latest` the newest of all.
     ///
     /// # Errors

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_backup_archive::Archive;
-use synapse_backup_catalog::Manifest;
 use synapse_backup_catalog::target::{Moment, Stop};
-use synapse_wal_types::PgTimestamp;
+use synapse_backup_catalog::{self as catalog, Coverage, Manifest};
+use synapse_wal_types::{Lsn, PgTimestamp};
+use synapse_wal_xlog::{Record, TimelineHistory};
 
 use crate::choose::{Choice, choose, settled};
 use crate::directory::{Claim, running, system};
@@ -35,6 +36,8 @@ pub struct Restore {
     /// Tablespaces that are created by the WAL that is replayed.
     late: Vec<Late>,
     stop: Stop,
+    coverage: Coverage,
+    history: TimelineHistory,
     /// When the last recovered transaction ended.
     last: Option<PgTimestamp>,
     plan: Plan,
@@ -127,6 +130,8 @@ impl Restore {
             work,
             late,
             stop,
+            coverage,
+            history,
             last: transaction.map(|ended| ended.time),
             plan,
         })
@@ -157,6 +162,20 @@ impl Restore {
     #[must_use]
     pub fn stop(&self) -> &Stop {
         &self.stop
+    }
+
+    /// Shows `read` each record from the one at `from` to the last that is recovered.
+    ///
+    /// # Errors
+    /// When the archive lacks that WAL, or `read` finds it damaged.
+    pub async fn read_wal(
+        &self,
+        from: Lsn,
+        mut read: impl FnMut(&Record<'_>) -> Result<(), catalog::Error>,
+    ) -> Result<()> {
+        let (route, last) = (Route::new(&self.archive, &self.coverage, &self.history), self.stop.last);
+        let until_last = |record: &Record<'_>| read(record).map(|()| (record.lsn >= last).then_some(()));
+        route.records(from, |_| from <= last, until_last).await.map(drop)
     }
 
     /// Writes the data directory, and returns how many bytes were written. If it is interrupted, PostgreSQL does not

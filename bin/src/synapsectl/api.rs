@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use synapse_bin_api::{Error, Reply, Request};
+use synapse_engine_identity::NodeId;
 use synapse_engine_node::{Config, ConfigError};
 
 use crate::exit::{Exit, Failure};
@@ -21,7 +22,7 @@ const BODY_MAX: u64 = 64 << 20;
 const INSTALLED: &str = "/etc/synapse/synapse.toml";
 
 /// Which daemon, and by what right.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Reach {
     /// The daemon's API, like http://127.0.0.1:7402 [default: from --config, else $SYNAPSE_API]
     #[arg(long, global = true, value_name = "URL")]
@@ -32,6 +33,9 @@ pub(crate) struct Reach {
     /// The file with the API token, which changes need [default: from --config, else $SYNAPSE_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// Have this member answer, which may be of another cell. The daemon passes the request on
+    #[arg(long, global = true, value_name = "NODE")]
+    via: Option<NodeId>,
 }
 
 #[derive(Deserialize)]
@@ -65,7 +69,15 @@ impl Reach {
         } else {
             format!("http://{base}")
         };
-        Ok(format!("{base}{path}"))
+        let joint = if path.contains('?') { '&' } else { '?' };
+        let via = self.via.map(|node| format!("{joint}via={node}")).unwrap_or_default();
+        Ok(format!("{base}{path}{via}"))
+    }
+
+    /// The way to another member.
+    pub(crate) fn via(&self, node: NodeId) -> Reach {
+        let via = Some(node);
+        Reach { via, ..self.clone() }
     }
 
     fn token(&self) -> anyhow::Result<String> {

@@ -1,5 +1,7 @@
 //! `backup`: base backups that the daemon takes into its `[archive]`.
 
+mod all;
+
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -15,7 +17,7 @@ use crate::exit::{Exit, Failure};
 /// The pause between two questions about a running backup.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Take and list base backups of this node's server
+/// Take and list base backups of this node's server, or of all
 #[derive(Subcommand)]
 pub(crate) enum Backup {
     /// Take a backup, and wait until it can be restored. The backup continues if this command is interrupted
@@ -23,14 +25,21 @@ pub(crate) enum Backup {
         /// Take a full backup: read every block, even if an earlier backup has it
         #[arg(long)]
         full: bool,
+        /// On every node that has an archive, in all cells, one after the other
+        #[arg(long)]
+        all: bool,
     },
     /// List the backups in the archive, with their recovery windows
-    List,
+    List {
+        /// Those of every node that has an archive, in all cells
+        #[arg(long)]
+        all: bool,
+    },
     /// Show the running backup and the last one; exit 1 if that one failed
     Status,
     /// Make a restore point of all cells, and wait until their archives have it
     Point {
-        /// Its name, for `pitr-restore --target-point`
+        /// Its name, for `synapsed restore --target-point`
         name: Option<String>,
     },
 }
@@ -52,28 +61,28 @@ struct Job {
     error: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Serialize)]
 struct Listed {
     backup: String,
     parent: Option<String>,
     bytes: u64,
     from: String,
     until: Option<String>,
+    #[serde(default)]
+    kept: Option<String>,
 }
 
 impl Backup {
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let last = match self {
-            Backup::Take { full } => {
-                let (job, _) = reach.change::<Job>("/v1/backup", &json!({ "full": full }))?;
-                let progress = Progress::new("checkpoint");
-                let ended = follow(reach, &job, &progress).await;
-                progress.end();
-                let job = ended?;
+            Backup::Take { full, all: true } => return all::take(reach, output, full).await,
+            Backup::List { all: true } => return all::list(reach, output).await,
+            Backup::Take { full, all: false } => {
+                let job = take(reach, full).await?;
                 output.print(&job, || job.outcome())?;
                 Some(job)
             }
-            Backup::List => {
+            Backup::List { all: false } => {
                 let (backups, body) = reach.ask::<Vec<Listed>>("/v1/backups")?;
                 output.pass(&body, || list(&backups))?;
                 None
@@ -95,6 +104,14 @@ impl Backup {
     }
 }
 
+async fn take(reach: &Reach, full: bool) -> anyhow::Result<Job> {
+    let (job, _) = reach.change::<Job>("/v1/backup", &json!({ "full": full }))?;
+    let progress = Progress::new("checkpoint");
+    let ended = follow(reach, &job, &progress).await;
+    progress.end();
+    ended
+}
+
 async fn follow(reach: &Reach, job: &Job, progress: &Progress) -> anyhow::Result<Job> {
     let ours = |other: &Job| other.started == job.started;
     loop {
@@ -113,12 +130,18 @@ async fn follow(reach: &Reach, job: &Job, progress: &Progress) -> anyhow::Result
 }
 
 fn list(backups: &[Listed]) -> String {
-    let rows = backups.iter().map(|it| {
-        let parent = it.parent.as_deref().unwrap_or("full");
-        let until = it.until.as_deref().unwrap_or("nothing: a file or its WAL is missing");
-        row([&it.backup, parent, &bytes(it.bytes), &it.from, until])
-    });
-    table(["BACKUP", "SINCE", "SIZE", "RESTORES FROM", "TO"], rows)
+    table(
+        ["BACKUP", "SINCE", "SIZE", "RESTORES FROM", "TO"],
+        backups.iter().map(Listed::row),
+    )
+}
+
+impl Listed {
+    fn row(&self) -> Vec<String> {
+        let parent = self.parent.as_deref().unwrap_or("full");
+        let until = self.until.as_deref().unwrap_or("nothing: a file or its WAL is missing");
+        row([&self.backup, parent, &bytes(self.bytes), &self.from, until])
+    }
 }
 
 impl Status {

@@ -1,5 +1,6 @@
 //! `cell`.
 
+mod list;
 mod restore;
 
 use std::time::Duration;
@@ -23,8 +24,12 @@ const ADD_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Show and change the cells: groups of nodes that hold the same shards
 #[derive(Subcommand)]
 pub(crate) enum Cell {
-    /// Show each cell's nodes, shards and move
-    List,
+    /// Show each cell's nodes, size, load and health, and its move
+    List {
+        /// Also name the shards of each
+        #[arg(long)]
+        shards: bool,
+    },
     /// Let a cell follow the schema, the roles and the reference tables of main, and give it its share of the shards
     ///
     /// Its nodes must run, with the roles and the schema of main, and without rows. `node add --cell` prints their commands.
@@ -86,12 +91,7 @@ pub(crate) enum Cell {
 impl Cell {
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
-            Cell::List => {
-                let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells")?;
-                // The table says so if `main` does not answer.
-                let rebalancing = reach.ask("/v1/shards/rebalancing").ok().map(|(it, _)| it);
-                output.pass(&body, || text(&cells, rebalancing.as_ref()))?;
-            }
+            Cell::List { shards } => list::run(reach, output, shards)?,
             Cell::Add {
                 name,
                 capacity,
@@ -106,7 +106,7 @@ impl Cell {
                 });
             }
             Cell::Verify => return verify(reach, output),
-            Cell::Restore(restore) => restore.run(output).await?,
+            Cell::Restore(restore) => restore.run(reach, output).await?,
             Cell::Remove { name, confirm } => {
                 let request = json!({ "cell": name, "confirm": confirm });
                 change(reach, output, ["remove", "removed"], &name, &request)?;
@@ -275,24 +275,6 @@ fn balance(it: &Rebalancing) -> String {
         .map(|(shard, cell)| format!("shard {shard} is pinned to {cell}\n"));
     let progress = progress(it).map(|it| format!("; {it}")).unwrap_or_default();
     String::from_iter(pins) + &format!("rebalancing: {when}{progress}\n")
-}
-
-fn text(cells: &[Status], rebalancing: Option<&Rebalancing>) -> String {
-    let rows = cells.iter().map(|cell| {
-        let nodes = Vec::from_iter(cell.nodes.iter().map(ToString::to_string)).join(",");
-        let writer = cell.writer.map_or_else(|| "-".to_owned(), |it| it.to_string());
-        let shards = cell
-            .shards
-            .as_deref()
-            .map_or("?", |it| if it.is_empty() { "none" } else { it });
-        let capacity = rebalancing.map_or_else(|| "?".to_owned(), |it| it.settings.capacity(cell.name).to_string());
-        row([cell.name.as_str(), &writer, &nodes, &capacity, shards])
-    });
-    let notes = cells
-        .iter()
-        .filter_map(|cell| Some(format!("cell {}: {}\n", cell.name, note(cell)?)));
-    table(["CELL", "WRITER", "NODES", "CAPACITY", "SHARDS"], rows)
-        + &String::from_iter(notes.chain(rebalancing.filter(|_| cells.len() > 1).map(balance)))
 }
 
 /// What a cell does about its move, or why it does not say.

@@ -6,6 +6,7 @@ mod apply;
 mod audit;
 mod backup;
 mod cell;
+mod cells;
 mod cert;
 mod command;
 mod conflict;

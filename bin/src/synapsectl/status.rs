@@ -1,6 +1,9 @@
 //! `status`: the state of a node, with the most important facts first.
 
+mod others;
+
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Deserialize;
 
@@ -31,6 +34,17 @@ struct Status {
     problems: Vec<String>,
     warnings: Vec<String>,
     peers: Vec<Peer>,
+    #[serde(default)]
+    other_nodes: Vec<others::OtherNode>,
+    #[serde(default)]
+    checks: Vec<Checked>,
+}
+
+#[derive(Deserialize)]
+struct Checked {
+    check: String,
+    ended: u64,
+    failure: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -131,7 +145,16 @@ fn text(status: &Status) -> String {
         lines.push(format!("archive    {}", archive.text()));
         lines.extend(archive.backup.iter().map(|it| format!("backup     {}", it.newest())));
     }
-    lines.join("\n") + "\n\n" + &peers(status)
+    lines.extend(status.checks.iter().map(Checked::line));
+    lines.join("\n") + "\n\n" + &peers(status) + &others::text(&status.other_nodes)
+}
+
+impl Checked {
+    fn line(&self) -> String {
+        let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.ended));
+        let outcome = if self.failure.is_some() { "FAILED" } else { "passed" };
+        format!("check      {} {outcome} at {time}", self.check)
+    }
 }
 
 impl Archive {

@@ -15,14 +15,15 @@ use synapse_bin_console::{Output, narrate};
 use synapse_wal_retry::{Failures, Schedule, any_error, retry};
 
 use crate::api::Reach;
+use crate::cells::Cells;
 use crate::exit::{Exit, Failure};
 use order::{Order, Stage, way_back};
-use plan::{Plan, still_writes};
+use plan::{Plan, Plans, still_writes};
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 const CANARY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Restart or upgrade daemons or servers, one node or one batch at a time
+/// Restart or upgrade daemons or servers, one node or one batch at a time, and cell after cell
 #[derive(Subcommand)]
 pub(crate) enum Upgrade {
     /// Show the order of the nodes, and any obstacles. Exits with 1 if there are obstacles
@@ -36,6 +37,8 @@ pub(crate) struct Nodes {
     /// Only this node; may be repeated
     #[arg(long = "node", value_name = "NODE")]
     only: Vec<String>,
+    #[command(flatten)]
+    cells: Cells,
     #[command(flatten)]
     order: Order,
 }
@@ -71,29 +74,48 @@ struct Report {
 impl Upgrade {
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (Upgrade::Plan(nodes) | Upgrade::Run(Run { nodes, .. })) = &self;
-        let plan = Plan::make(reach, &nodes.only, &nodes.order)?;
+        let plans = Plans::make(reach, nodes)?;
         let Upgrade::Run(run) = self else {
-            output.print(&plan, || plan.text())?;
-            return Ok(Exit::of_check(plan.obstacles.is_empty()));
+            output.print(&plans, || plans.text())?;
+            return Ok(Exit::of_check(plans.obstacles.is_empty()));
         };
-        narrate(plan.text().trim_end());
-        if !plan.obstacles.is_empty() || !run.confirm {
-            let hint = if plan.obstacles.is_empty() {
+        narrate(plans.text().trim_end());
+        if !plans.obstacles.is_empty() || !run.confirm {
+            let hint = if plans.obstacles.is_empty() {
                 "add --confirm"
             } else {
                 "resolve the listed obstacles first"
             };
             return Err(Failure::new(Exit::Refused, "nothing was changed").hint(hint).into());
         }
-        let report = run.all(reach, &plan).await;
+        let report = run.all(&plans).await;
         output.print(&report, || report.text())?;
         Ok(Exit::of_check(report.failures.is_empty()))
     }
 }
 
 impl Run {
-    async fn all(&self, reach: &Reach, plan: &Plan) -> Report {
-        let (mut report, mut begun) = (Report::default(), Vec::new());
+    async fn all(&self, plans: &Plans) -> Report {
+        let mut report = Report::default();
+        for (done, (way, plan)) in plans.cells.iter().enumerate() {
+            let has_begun = self.cell(&way.reach, plan, &mut report).await;
+            if report.failures.is_empty() {
+                continue;
+            }
+            // The first failure is the upgrade's own.
+            for (way, plan) in plans.cells[..done].iter().rev() {
+                if has_begun && self.rollback.is_some() && report.failures.len() == 1 {
+                    self.roll_back(&way.reach, plan, &plan.stages, &mut report).await;
+                }
+            }
+            break;
+        }
+        report
+    }
+
+    /// Returns whether its last stage has begun.
+    async fn cell(&self, reach: &Reach, plan: &Plan, report: &mut Report) -> bool {
+        let mut begun = Vec::new();
         for stage in &plan.stages {
             let done = async {
                 stage.nodes().iter().try_for_each(|node| drain(reach, node))?;
@@ -101,17 +123,17 @@ impl Run {
                 self.perform(reach, plan, stage).await
             };
             if let Err(error) = done.await {
-                let subject = stage.subject();
+                let (subject, has_begun) = (stage.subject(), begun.last() == Some(stage));
                 narrate(&format!("{subject} has failed: {error:#}"));
                 report.failures.push(format!("{subject}: {error:#}"));
-                if begun.last() == Some(stage) {
-                    self.roll_back(reach, plan, &begun, &mut report).await;
+                if has_begun {
+                    self.roll_back(reach, plan, &begun, report).await;
                 }
-                break;
+                return has_begun;
             }
             report.upgraded.extend_from_slice(stage.nodes());
         }
-        report
+        true
     }
 
     async fn perform(&self, reach: &Reach, plan: &Plan, stage: &Stage) -> anyhow::Result<()> {

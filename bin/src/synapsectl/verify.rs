@@ -10,6 +10,7 @@ use clap::Args;
 use serde_json::value::RawValue;
 
 use crate::api::{Reach, escaped, read};
+use crate::cells::{Cells, Way};
 use crate::exit::Exit;
 use crate::follow::{Ended, Followed, follow};
 use synapse_bin_console::Output;
@@ -19,7 +20,9 @@ use verdict::Verdict;
 /// Reading all rows of all nodes may take long. Only a daemon that hangs is given up.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Compare the rows of a cell's nodes, also while they are written, and repair those that differ
+/// Compare the rows of each cell's nodes, also while they are written, and repair those that differ
+///
+/// --repair and --resume are for one cell: that of --cell or --from, or else this node's.
 #[derive(Args)]
 pub(crate) struct Verify {
     /// Only this table, with or without its schema; may be repeated
@@ -28,6 +31,8 @@ pub(crate) struct Verify {
     /// Continue an interrupted run, with the value that it printed
     #[arg(long, value_name = "TOKEN")]
     resume: Option<Token>,
+    #[command(flatten)]
+    cells: Cells,
     #[command(flatten)]
     repair: RepairOptions,
 }
@@ -50,43 +55,59 @@ struct RepairOptions {
 
 impl Verify {
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        let mut ways = self.cells.ways(reach)?;
+        // The rows of a node are right for its own cell only.
+        let has_source = |way: &Way| {
+            way.nodes
+                .iter()
+                .any(|it| self.repair.from.as_deref() == Some(it.as_str()))
+        };
+        if let Some(at) = ways.iter().position(has_source) {
+            ways.swap(0, at);
+        }
+        if self.repair.repair || self.resume.is_some() {
+            ways.truncate(1);
+        }
         match self.repair.repair {
-            true => repair::run(self, reach, output).await,
-            false => compare(reach, output, &self.tables, self.resume).await,
+            true => repair::run(self, &ways[0].reach, output).await,
+            false => compare(&ways, output, &self.tables, self.resume).await,
         }
     }
 }
 
-async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Option<Token>) -> anyhow::Result<Exit> {
+async fn compare(ways: &[Way], output: Output, tables: &[String], resume: Option<Token>) -> anyhow::Result<Exit> {
     let mut query = vec!["follow=true".to_owned()];
     query.extend(tables.iter().map(|table| format!("table={}", escaped(table))));
     query.extend(resume.iter().map(|token| format!("after={}", escaped(&token.after))));
-    let call = reach.question(&format!("/v1/verify?{}", query.join("&")))?;
-    let Followed { tables, ended } = follow(call, VERIFY_TIMEOUT).await?;
-    let before = SoFar::of(resume.as_ref());
-    match ended {
-        Ended::Done(done) => {
-            let verdict = Verdict {
-                equal: done.equal && before == SoFar::Equal,
-                tables: parsed(&tables)?,
-            };
-            let json = format!("{{\"equal\":{},\"tables\":[{}]}}", verdict.equal, joined(&tables));
-            output.pass(&json, || verdict.text())?;
-            Ok(Exit::of_check(verdict.equal))
-        }
-        cut @ (Ended::Failed(_) | Ended::Interrupted) => {
-            let verdict = Verdict {
-                equal: false,
-                tables: parsed::<verdict::Table>(&tables)?,
-            };
-            let equal = verdict.tables.iter().all(|table| table.equal);
+    let (mut equal, mut all, mut text) = (SoFar::of(resume.as_ref()) == SoFar::Equal, Vec::new(), String::new());
+    for Way { cell, reach, .. } in ways {
+        let call = reach.question(&format!("/v1/verify?{}", query.join("&")))?;
+        let Followed { tables, ended } = follow(call, VERIFY_TIMEOUT).await?;
+        let verdict = Verdict {
+            equal: matches!(&ended, Ended::Done(done) if done.equal && SoFar::of(resume.as_ref()) == SoFar::Equal),
+            tables: parsed(&tables)?,
+        };
+        text.extend((ways.len() > 1).then(|| format!("{}cell {cell}\n", if text.is_empty() { "" } else { "\n" })));
+        if let Ended::Failed(_) | Ended::Interrupted = ended {
             let last = verdict.tables.last().map(|table| table.table.clone());
-            if output == Output::Text && last.is_some() {
-                output.pass("", || verdict.tables_text())?;
+            if output == Output::Text && (last.is_some() || !all.is_empty()) {
+                output.pass("", || text + &verdict.tables_text())?;
             }
-            cut_off(cut, Token::after(last, equal, resume))
+            if ways.len() > 1 {
+                synapse_bin_console::narrate(&format!(
+                    "cell {cell} and those after it are not done; hint: --cell {cell}"
+                ));
+            }
+            return cut_off(
+                ended,
+                Token::after(last, verdict.tables.iter().all(|it| it.equal), resume),
+            );
         }
+        (equal, text) = (equal && verdict.equal, text + &verdict.text());
+        all.extend(tables);
     }
+    output.pass(&format!("{{\"equal\":{equal},\"tables\":[{}]}}", joined(&all)), || text)?;
+    Ok(Exit::of_check(equal))
 }
 
 /// Reports that the run was cut off, and how to resume it.

@@ -1,11 +1,12 @@
 //! `wait`: waits until every node has applied what all nodes had committed.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde::Deserialize;
 
 use crate::api::Reach;
+use crate::cells::{Cells, Way};
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::bytes;
@@ -19,6 +20,8 @@ pub(crate) struct Wait {
     /// The longest time to wait
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     timeout: Duration,
+    #[command(flatten)]
+    cells: Cells,
 }
 
 #[derive(Deserialize)]
@@ -45,8 +48,16 @@ struct Behind {
 
 impl Wait {
     pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-        let path = format!("/v1/wait?timeout_ms={}", self.timeout.as_millis());
-        let (waited, body) = reach.ask_within::<Waited>(&path, self.timeout.saturating_add(OVERRUN_MAX))?;
+        let (began, mut last) = (Instant::now(), None);
+        for Way { reach, .. } in self.cells.ways(reach)? {
+            let left = self.timeout.saturating_sub(began.elapsed());
+            let path = format!("/v1/wait?timeout_ms={}", left.as_millis());
+            let (waited, _) = last.insert(reach.ask_within::<Waited>(&path, left.saturating_add(OVERRUN_MAX))?);
+            if !waited.done {
+                break;
+            }
+        }
+        let (waited, body) = last.expect("there is a cell");
         output.pass(&body, || waited.text())?;
         Ok(waited.exit())
     }

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 use synapse_bin_console::{Output, explain, narrate};
-use synapse_engine_admin::{Archives, Moment, Origin, Provision, Recovery, Setting, StoreUrl, Wanted};
+use synapse_engine_admin::{Archives, Moment, Origin, Provision, Recovery, Setting, StoreUrl, Until, Wanted, Whom};
 use synapse_engine_audit::{Act, Audit};
-use synapse_engine_identity::NodeId;
-use synapse_engine_node::{Config, JoinToken, begin_cluster, has_identity, outline};
+use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_node::{Config, Introduction, JoinToken, ONLY_RESTORES, begin_cluster, has_identity, outline};
 use synapse_engine_transport::ClusterName;
 
 /// What shapes the configuration that is written.
@@ -60,9 +60,18 @@ pub(crate) struct Restore {
     /// The file with the key that it is encrypted with
     #[arg(long, env = "SYNAPSE_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Use the archive in this folder of the store [default: that of the writer at that time]
+    /// Use the archive in this folder of the store [default: that of the writer at that time]. Repeat it for several cells
     #[arg(long, value_name = "NAME")]
-    folder: Option<String>,
+    folder: Vec<String>,
+    /// The cell to restore. Run one command for each cell, at the same time and with the same --target-time and --cluster
+    #[arg(long, value_name = "NAME", default_value = "main")]
+    cell: CellName,
+    /// Bring one lost cell back into the running cluster. `synapsectl cell restore CELL` prints this token
+    #[arg(long, conflicts_with_all = ["cell", "cluster", "name", "target_point"])]
+    token: Option<JoinToken>,
+    /// The name that `synapsectl backup point` has given a restore point of all cells
+    #[arg(long, value_name = "NAME", conflicts_with = "target_time")]
+    target_point: Option<String>,
     /// The moment, like '2026-12-17 15:18:00+01' [default: the latest]
     #[arg(long, value_name = "TIME")]
     target_time: Option<Moment>,
@@ -106,9 +115,10 @@ impl Shape {
         let run = async {
             let mut wanted = self.wanted(file, admin, Some(token.cluster.clone()))?;
             let said = outline(token).await?;
-            let (outline, name) = said.context(
+            let Introduction { outline, name, vacancy } = said.context(
                 "the cluster's nodes are too old for --admin-dsn; hint: upgrade them, or prepare this node by hand",
             )?;
+            ensure!(vacancy.is_none(), ONLY_RESTORES);
             (wanted.name, wanted.cell) = (wanted.name.or(name), token.cell);
             let address = token.addresses.first().cloned().unwrap_or_default();
             let provision = Provision::look(wanted, &Origin::Member { outline, address }).await?;
@@ -148,13 +158,18 @@ impl Restore {
             let archives = Archives {
                 store: self.store,
                 key_file: self.key_file,
-                folder: self.folder,
+                folders: self.folder,
                 programs: self.pg_bin,
             };
-            let recovery = Recovery::look(archives, self.target_time, &self.pgdata).await?;
+            let until = self
+                .target_time
+                .map(Until::Time)
+                .or(self.target_point.map(Until::Point));
+            let whom = self.token.map_or(Whom::Cell(self.cell), Whom::Lost);
+            let mut recovery = Recovery::look(archives, &until.unwrap_or(Until::Latest), whom, &self.pgdata).await?;
             output.print(&recovery.plan(), || recovery.to_string())?;
             if !confirm {
-                return Ok(Err(planned(recovery.plan().obstacles.len())));
+                return Ok(Err(planned(recovery.obstacles())));
             }
             let (wanted, origin) = recovery.carry_out(wanted).await?;
             let provision = Provision::look(wanted, &origin).await?;
@@ -169,8 +184,8 @@ impl Restore {
             Audit::of(&config.node.data_dir, config.node.name.as_str())
                 .record(act)
                 .await?;
-            let next = begin(config, no_start)?;
-            recovery.finish().map(|()| next)
+            recovery.enter(&config).await?;
+            begin(config, no_start)
         };
         run.await.map_err(failed)?
     }

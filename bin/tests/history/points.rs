@@ -1,13 +1,19 @@
-//! Restore points of all cells. The last node of each cell archives, and after the round is restored to each point in turn.
+//! Restore points of all cells. The last node of each cell archives, and after the round is restored to random moments, and to each
+//! point in turn.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::SystemTime;
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use crate::cells::Cell;
-use crate::checks::Violation;
 use crate::checks::points::{self, Restored};
-use crate::cluster::{Cluster, What};
+use crate::checks::{Kind, Violation};
+use crate::cluster::{Cluster, Server, What};
+use crate::settings::Settings;
 use crate::stage::{Stage, patiently, run};
 use crate::workloads::{payments, schema};
 
@@ -18,18 +24,18 @@ fn archiver(cell: &Cell) -> &str {
     cell.nodes.last().expect("a cell has nodes")
 }
 
+fn archives(cluster: &Cluster) -> String {
+    cluster.dir().join("archives").display().to_string()
+}
+
 fn store(cluster: &Cluster, cell: &Cell) -> String {
-    cluster
-        .dir()
-        .join(format!("archive-{}", cell.name))
-        .display()
-        .to_string()
+    format!("{}/{}-1", archives(cluster), archiver(cell))
 }
 
 /// The daemon is down.
 pub(crate) fn configure(cluster: &Cluster, cell: &Cell) {
     let (store, path) = (store(cluster, cell), &cluster.node(archiver(cell)).config);
-    fs::create_dir(&store).unwrap();
+    fs::create_dir_all(&store).unwrap();
     fs::set_permissions(&store, fs::Permissions::from_mode(0o777)).unwrap();
     let config = fs::read_to_string(path).unwrap();
     fs::write(path, format!("{config}\n[archive]\nstore = \"{store}\"\n")).unwrap();
@@ -67,15 +73,15 @@ async fn listed(stage: &Stage) -> BTreeSet<String> {
 }
 
 /// It ends the cluster.
-pub(crate) async fn check(stage: &mut Stage) -> Vec<Violation> {
+pub(crate) async fn check(stage: &mut Stage, settings: &Settings, began: SystemTime) -> Vec<Violation> {
     let last = payments::stored(stage).await;
     patiently(async || stage.ctl("n1").run(&["backup", "point", "last"]).await)
         .await
         .unwrap();
+    let (times, mut found) = (listed(stage).await, to_moments(stage, settings, began).await);
     for node in stage.cluster.names() {
         stage.cluster.kill(&node, What::Both).await;
     }
-    let (times, mut found) = (listed(stage).await, Vec::new());
     assert!(!times.is_empty(), "no archive lists the last point");
     for time in &times {
         let mut cells = Vec::new();
@@ -86,6 +92,51 @@ pub(crate) async fn check(stage: &mut Stage) -> Vec<Violation> {
         found.extend(points::check(&cells, &last).into_iter().map(at_point));
     }
     println!("{} restore points are restored", times.len());
+    found
+}
+
+/// The law **whole at any moment**. `table restore` puts the balances of all cells back, so no later point has whole books.
+async fn to_moments(stage: &Stage, settings: &Settings, began: SystemTime) -> Vec<Violation> {
+    let (mut random, span) = (StdRng::seed_from_u64(settings.seed), began.elapsed().unwrap());
+    let (store, bin) = (archives(&stage.cluster), Server::Major(settings.major).bin());
+    let dsn = format!("host=127.0.0.1 port={} user=app dbname=app", stage.endpoints()[0].0[0]);
+    let (mut found, mut states, mut refused) = (Vec::new(), Vec::new(), 0);
+    while states.len() < settings.restores && refused <= settings.restores {
+        let at = humantime::format_rfc3339_micros(began + span.mul_f64(random.random())).to_string();
+        let rows = [
+            "table",
+            "restore",
+            "app.accounts",
+            "--where",
+            "true",
+            "--confirm",
+            "--at",
+            &at,
+        ];
+        let places = ["--dsn", &dsn, "--store", &store, "--pg-bin", bin.to_str().unwrap()];
+        match stage.ctl("n1").run(&[&rows[..], &places].concat()).await {
+            Ok(()) => states.push(BTreeSet::from_iter(
+                stage.pairs("SELECT account, balance FROM accounts").await,
+            )),
+            Err(why) if why.contains("the restored cells") => found.push(Kind::Partial.of(format!("at {at}: {why}"))),
+            // A clock may have been wrong then, so that no backup or point lies before.
+            Err(why) => {
+                println!("no restore to {at}: {why}");
+                refused += 1;
+            }
+        }
+        let sum: i64 = states.last().into_iter().flatten().map(|(_, balance)| balance).sum();
+        found.extend((sum != 0).then(|| Kind::Partial.of(format!("at {at} the balances sum up to {sum}"))));
+        if !found.is_empty() {
+            return found;
+        }
+    }
+    let different = BTreeSet::from_iter(&states).len();
+    println!(
+        "{} moments are restored, with {different} different states, and {refused} refused",
+        states.len()
+    );
+    assert!(states.len() == settings.restores && different >= settings.restores.min(2));
     found
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::pin::pin;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use crate::cells::{self, Cell, Mover};
 use crate::checks::ending::{self, Ending};
@@ -34,6 +34,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
         panic!("the tables are not made {why}\n{}", stage.cluster.report().await);
     }
     let (diary, mover) = (Diary { start: Instant::now() }, Mover::new(&stage));
+    let began = SystemTime::now();
     let mut faults = Faults::new(&mut stage, diary);
     let clients = load.run(settings, &endpoints, diary.start);
     let mut stuck = disturb(settings, &load, clients, (&mover, diary), &mut faults)
@@ -84,7 +85,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     let paths = Paths::of(&Logs::of(&stage), mover.met_parts.get());
     let mut violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
     if violations == 0 && settings.cells > 1 {
-        violations = show("restore points", &points::check(&mut stage).await);
+        violations = show("restore points", &points::check(&mut stage, settings, began).await);
     }
     if violations > 0 {
         keep_logs(&stage, settings).await;

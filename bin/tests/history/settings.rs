@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     /// Clients begin about so many transactions a second, if the cluster keeps up.
     pub(crate) rate: u32,
     pub(crate) faults: Vec<Fault>,
+    /// With cells, each round is restored to so many moments.
+    pub(crate) restores: usize,
 }
 
 impl Settings {
@@ -45,6 +47,7 @@ impl Settings {
             quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
             major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
             rate: variable("RATE").unwrap_or(50),
+            restores: variable("RESTORES").unwrap_or(6),
             faults,
         };
         assert!(
@@ -90,6 +93,7 @@ impl fmt::Display for Settings {
             major,
             rate,
             faults,
+            restores,
         } = self;
         let names: Vec<_> = faults.iter().map(|fault| fault.name()).collect();
         let faults = if names.is_empty() {
@@ -100,7 +104,7 @@ impl fmt::Display for Settings {
         let minutes = duration.as_secs_f64() / 60.0;
         write!(
             out,
-            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults}"
+            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults} RESTORES={restores}"
         )
     }
 }

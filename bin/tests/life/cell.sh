@@ -39,7 +39,6 @@ soon is t sql 4 'SELECT count(*) BETWEEN 10 AND 90 FROM visit'
 soon ctl 1 cell verify
 
 # A commit in both cells fails, and its endpoint counts that. One node leads the metadata log.
-metric() { exec 3<>"/dev/tcp/127.0.0.1/$(port "$1" 2)"; printf 'GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n' >&3; sed -n "s/^$2 //p" <&3; }
 ask "$(endpoint 6)" 'SET ROLE shop; ALTER TABLE visit ADD UNIQUE (aid) DEFERRABLE INITIALLY DEFERRED'
 failures='synapse_endpoint_distributed_failures_total{outcome="rolled_back"}'
 failed=$(metric 3 "$failures")

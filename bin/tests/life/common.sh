@@ -49,3 +49,14 @@ join() {
   restart_when_asked "$1"
   ready "$1"
 }
+# Their machines are gone, all at once.
+lose() {
+  local i
+  for i; do kill -9 "${daemons[$i]}"; done
+  for i; do
+    "bin$i/pg_ctl" --pgdata="pg$i" --mode=immediate --silent stop
+    rm -r "pg$i" "$(sed -n 's/^data-dir = "\(.*\)"/\1/p' "n$i.toml")" "n$i.toml"
+  done
+}
+replace() { stop "$1"; "bin$1/pg_ctl" --pgdata="pg$1" --silent stop; rm -r "pg$1"; }
+metric() { exec 3<>"/dev/tcp/127.0.0.1/$(port "$1" 2)"; printf 'GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n' >&3; sed -n "s/^$2 //p" <&3; }

@@ -15,13 +15,6 @@ soon says 'can be restored' ctl 2 backup status
 cp acknowledged archived
 is_archived() { is t sql 2 "SELECT restart_lsn >= '$1' FROM pg_replication_slots WHERE slot_name = 'synapse_archive'"; }
 soon is_archived "$(sql 2 'SELECT pg_current_wal_flush_lsn()')"
-lose() {
-  for i; do
-    kill -9 "${daemons[$i]}"
-    "bin$i/pg_ctl" --pgdata="pg$i" --mode=immediate --silent stop
-    rm -r "pg$i" "n$i.toml" "n$i"-*
-  done
-}
 lose 1 2 3
 
 restore=(restore --store "$STORE" --pgdata pg1 --pg-bin "$OLD" --admin-dsn "$(admin 1)" --name n1 --base-port "$(port 1)")

@@ -6,11 +6,20 @@ use synapse_wal_testing::Page;
 
 const GROW: &str = include_str!("grow.sh");
 const LOSS: &str = include_str!("loss.sh");
+const BANK: &str = include_str!("bank.sh");
+const SECOND: &str = include_str!("second.sh");
+const S3: &str = include_str!("s3.sh");
+/// Six unoptimised daemons can starve a writer for longer than the default allows.
+const PATIENT: &str = "OPTIONS=(--set endpoint.failover-after=10s)\n";
 const DIRECTORY: &str = "mkdir archive\nSTORE=$HOME/archive\n";
 
 fn installed(name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.servers").join(name);
     path.canonicalize().expect("`.ci/prerequisites test` installs it")
+}
+
+fn weed() -> String {
+    format!("WEED={:?}\n", installed("s3/bin/weed"))
 }
 
 fn tell(base_port: u16, stories: &[&str]) {
@@ -44,18 +53,38 @@ fn a_server_becomes_three_nodes_that_get_through_a_bad_night_and_the_loss_of_all
 
 #[test]
 fn a_database_goes_from_15_to_18_and_comes_back_from_s3() {
-    let weed = format!("WEED={:?}\n", installed("s3/bin/weed"));
-    tell(
-        8100,
-        &[&weed, include_str!("s3.sh"), GROW, include_str!("upgrade.sh"), LOSS],
-    );
+    tell(8100, &[&weed(), S3, GROW, include_str!("upgrade.sh"), LOSS]);
 }
 
 #[test]
 fn a_cluster_of_three_nodes_gets_a_second_cell_in_eight_steps() {
-    // Seven unoptimised daemons can starve a writer for longer than the default allows.
-    let patient = "OPTIONS=(--set endpoint.failover-after=10s)\n";
-    tell(8300, &[patient, DIRECTORY, GROW, include_str!("cell.sh")]);
+    tell(8300, &[PATIENT, DIRECTORY, GROW, include_str!("cell.sh")]);
+}
+
+#[test]
+fn a_cluster_of_two_cells_gets_through_a_bad_delete_the_loss_of_one_and_the_loss_of_all_with_s3() {
+    tell(
+        8400,
+        &[PATIENT, &weed(), S3, GROW, BANK, SECOND, include_str!("disasters.sh")],
+    );
+}
+
+#[test]
+fn a_cell_comes_back_alone_after_moves_that_its_archive_lacks() {
+    tell(8500, &[DIRECTORY, BANK, include_str!("lone.sh")]);
+}
+
+#[test]
+fn a_cluster_of_two_cells_is_run_from_any_node_and_goes_from_15_to_18_under_load() {
+    tell(
+        8600,
+        &[PATIENT, DIRECTORY, GROW, BANK, SECOND, include_str!("one_view.sh")],
+    );
+}
+
+#[test]
+fn scheduled_checks_find_a_lost_row_and_a_damaged_archive() {
+    tell(8700, &[DIRECTORY, include_str!("checks.sh")]);
 }
 
 #[test]

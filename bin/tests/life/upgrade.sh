@@ -1,6 +1,5 @@
 # Each node gets a server of the version in $NEW.
 SETTINGS="extension_control_path = '\$system:$HOME'"
-replace() { stop "$1"; "bin$1/pg_ctl" --pgdata="pg$1" --silent stop; rm -r "pg$1"; }
 for i in 3 2 1; do
   other=$((i % 3 + 1))
   step ctl $other node remove n$i --confirm

@@ -23,8 +23,8 @@ pub struct Archives {
     pub store: StoreUrl,
     /// The file with the key of encrypted ones.
     pub key_file: Option<PathBuf>,
-    /// The folder to use, in place of that of the writer.
-    pub folder: Option<String>,
+    /// The folders to use, each in place of that of its cell's writer.
+    pub folders: Vec<String>,
     /// The directory of PostgreSQL's programs, if it is not a usual one.
     pub programs: Option<PathBuf>,
 }
@@ -38,37 +38,45 @@ pub(crate) struct Chosen {
 }
 
 impl Archives {
-    /// That of the node which was the writer at that time has every commit up to its end. Without writers, the one that ends last.
-    pub(crate) async fn choose(&self, at: Option<Moment>, options: Options) -> anyhow::Result<Chosen> {
-        let target = at.map_or(Target::Latest, |it| Target::Time(it.0, Side::Inclusive));
-        let options = Options { target, ..options };
-        let mut all = Nameplate::all(&self.open(&self.store).await?)
-            .await
-            .map_err(anyhow::Error::msg)?;
-        let listed = all.iter().fold(String::new(), |mut text, it| {
-            write!(text, " {}", it.folder).expect("a string takes all");
-            text
-        });
-        if let Some(folder) = &self.folder {
-            all.retain(|it| it.folder == *folder);
-            let found = all
-                .pop()
-                .with_context(|| format!("{} has no folder {folder}, but:{listed}", self.store))?;
-            return self.prepare(Some(found), options).await;
+    /// What the nodes have left beside their archives.
+    pub(crate) async fn nameplates(&self) -> anyhow::Result<Vec<Nameplate>> {
+        let all = Nameplate::all(&self.open(&self.store).await?).await;
+        let all = all.map_err(anyhow::Error::msg)?;
+        if let Some(folder) = self
+            .folders
+            .iter()
+            .find(|it| all.iter().all(|plate| plate.folder != **it))
+        {
+            bail!("{} has no folder {folder}, but:{}", self.store, listed(&all));
         }
+        Ok(all)
+    }
+
+    /// That of `main`, or the one that was named. Without a restore point nothing is known of other cells.
+    pub(crate) async fn choose(&self, at: Option<Moment>, options: Options) -> anyhow::Result<Chosen> {
+        let mut all = self.nameplates().await?;
         if let Some(own) = all.iter().find(|it| it.cell != "main" && it.folder.is_empty()) {
             bail!(
-                "this archive is of the cell {}, and the cluster has several; hint: follow \"Back up and restore all cells\" in the manual, or name an archive of main",
+                "this archive is of the cell {}, and the cluster has several; hint: name the store that has the folders of all nodes, or follow \"Archives in several stores\" in the manual",
                 own.cell
             );
         }
-        if all.iter().any(|it| it.cell != "main") {
-            bail!(
-                "this cluster has several cells, and an archive holds one; hint: follow \"Back up and restore all cells\" in the manual, or name one of these with --folder:{listed}"
-            );
-        }
-        if all.is_empty() {
-            return self.prepare(None, options).await;
+        all.retain(|it| it.cell == "main" || self.folders.contains(&it.folder));
+        self.choose_among(all, at, options).await
+    }
+
+    /// That of the node which was the writer at that time has every commit up to its end. Without writers, the one that ends last.
+    pub(crate) async fn choose_among(
+        &self,
+        mut all: Vec<Nameplate>,
+        at: Option<Moment>,
+        options: Options,
+    ) -> anyhow::Result<Chosen> {
+        let target = at.map_or(Target::Latest, |it| Target::Time(it.0, Side::Inclusive));
+        let (options, listed) = (Options { target, ..options }, listed(&all));
+        let named = all.iter().find(|it| self.folders.contains(&it.folder));
+        if named.is_some() || all.is_empty() {
+            return self.prepare(named.cloned(), options).await;
         }
         let until = at.map_or(i64::MAX, |it| it.0.unix_micros());
         let term = |it: &Nameplate| it.terms.iter().copied().filter(|term| *term <= until).max();
@@ -107,7 +115,16 @@ impl Archives {
         chosen.map_err(|error| anyhow::anyhow!("cannot use the archive {folder}: {error:#}; {other}"))
     }
 
-    async fn open(&self, url: &StoreUrl) -> anyhow::Result<Store> {
+    /// A node's archive, and its address.
+    pub(crate) async fn archive(&self, nameplate: Option<&Nameplate>) -> anyhow::Result<(Archive, StoreUrl)> {
+        let url = match nameplate.filter(|it| !it.folder.is_empty()) {
+            Some(it) => below(&self.store.to_string(), &it.folder).parse()?,
+            None => self.store.clone(),
+        };
+        Ok((Archive::open(self.open(&url).await?).await?, url))
+    }
+
+    pub(crate) async fn open(&self, url: &StoreUrl) -> anyhow::Result<Store> {
         let options = synapse_backup_store::Options {
             key: self.key_file.as_ref().map(|path| KeyFile::read(path)).transpose()?,
             ..Default::default()
@@ -115,12 +132,8 @@ impl Archives {
         Ok(Store::open(url, options).await?)
     }
 
-    async fn prepare(&self, nameplate: Option<Nameplate>, options: Options) -> anyhow::Result<Chosen> {
-        let url = match nameplate.as_ref().filter(|it| !it.folder.is_empty()) {
-            Some(it) => below(&self.store.to_string(), &it.folder).parse()?,
-            None => self.store.clone(),
-        };
-        let archive = Archive::open(self.open(&url).await?).await?;
+    pub(crate) async fn prepare(&self, nameplate: Option<Nameplate>, options: Options) -> anyhow::Result<Chosen> {
+        let (archive, url) = self.archive(nameplate.as_ref()).await?;
         let major = archive.identity().major;
         let programs = self.programs.clone().or_else(|| programs_of(major, "postgres"));
         // The server's PATH may differ from ours.
@@ -155,6 +168,13 @@ impl Archives {
             url,
         })
     }
+}
+
+fn listed(all: &[Nameplate]) -> String {
+    all.iter().fold(String::new(), |mut text, it| {
+        write!(text, " {}", it.folder).expect("a string takes all");
+        text
+    })
 }
 
 impl Chosen {

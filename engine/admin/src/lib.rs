@@ -1,7 +1,7 @@
 //! What one command does for an operator: a server becomes a node, a cluster comes back, or rows do (decision 35).
 //!
 //! *What it is.* [`Provision`] looks at a server as a superuser, says what it would change, and changes it. [`Recovery`] brings a
-//! server back from the archives of its cluster. [`Rows`] puts a table's rows back as they were at a moment. [`Roles`] makes
+//! server back from the archives of its cluster, together with the other cells or beside them. [`Rows`] puts a table's rows back as they were at a moment. [`Roles`] makes
 //! roles from presets. [`change_all_cells`] signs in at an endpoint for what the daemon cannot do by itself.
 //!
 //! *The picture.*
@@ -25,22 +25,26 @@ mod archives;
 mod cells;
 mod draft;
 mod look;
+mod meeting;
 mod partial;
 mod plan;
 mod recovery;
+mod rejoin;
 mod roles;
 mod rows;
 mod scratch;
 mod server;
+mod survey;
 mod wanted;
 
 pub use all_cells::change_all_cells;
 pub use archives::Archives;
 pub use look::Provision;
 pub use plan::Plan;
-pub use recovery::Recovery;
+pub use recovery::{Recovery, Whom};
 pub use roles::{Preset, PresetRole, Roles};
 pub use rows::{Rows, RowsPlan, Source};
+pub use survey::Until;
 pub use synapse_backup_catalog::target::Moment;
 pub use synapse_backup_store::StoreUrl;
 pub use wanted::{Origin, Setting, Wanted};

@@ -1,6 +1,8 @@
-//! `table restore` reads one server and writes one. With several cells either may have only a part of the table.
+//! With several cells, a server that `table restore` reads or writes may have only a part of the table.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
+use synapse_engine_context::sql::Server;
+use synapse_wal_client::Dsn;
 use tokio_postgres::Client;
 
 /// A server may be of an earlier release, or no node. `cell restore` leaves the second schema in place of the first.
@@ -10,13 +12,15 @@ const LACKS_SHARDS: &str = "SELECT WHERE bit_count(synapse.served()) < length(sy
 const LACKED_SHARDS: &str = "SELECT FROM synapse_restored.state WHERE bit_count(serves) < length(serves)";
 const IS_SHARDED: &str = "SELECT FROM synapse.table_kinds \
     WHERE kind = 'sharded' AND \"table\" = coalesce(pg_partition_root(to_regclass($1)), to_regclass($1))";
-const BY_HAND: &str = "restore a server of each cell with pitr-restore, and copy the rows by hand";
+const IS_ONE_OF_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What a server has of a table.
-#[derive(PartialEq, Eq)]
-enum Share {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Share {
     /// It has all shards, or knows none.
     All,
+    /// The table is sharded, and this is an endpoint of several cells.
+    Routed,
     /// The table is sharded, and other cells have shards.
     Part,
     /// Other cells have shards, and the table is not sharded. Unless it is a reference table, only `main` has its rows.
@@ -25,34 +29,55 @@ enum Share {
     Unknown,
 }
 
-async fn share(server: &Client, table: &str) -> anyhow::Result<Share> {
+/// An endpoint keeps the option `synapse.pool` to itself, and a server takes it for a setting.
+pub(crate) async fn is_endpoint(dsn: &Dsn) -> anyhow::Result<bool> {
+    let Server { mut config, tls } = Server::of(dsn)?;
+    config.options(format!(
+        "{} -c synapse.pool=session",
+        config.get_options().unwrap_or_default()
+    ));
+    let (client, connection) = config
+        .connect(tls)
+        .await
+        .with_context(|| format!("cannot connect to {dsn}"))?;
+    tokio::spawn(connection);
+    let is_unset = "SELECT current_setting('synapse.pool', true) IS NULL";
+    Ok(client.query_one(is_unset, &[]).await?.try_get(0)?)
+}
+
+pub(crate) async fn share(server: &Client, is_endpoint: bool, table: &str) -> anyhow::Result<Share> {
     let knows = server.query_one(KNOWS, &[]).await?;
-    if knows.get(1) && server.query_opt(LACKED_SHARDS, &[]).await?.is_some() {
-        Ok(Share::Unknown)
-    } else if !knows.get::<_, bool>(0) || server.query_opt(LACKS_SHARDS, &[]).await?.is_none() {
-        Ok(Share::All)
-    } else if server.query_opt(IS_SHARDED, &[&table]).await?.is_some() {
-        Ok(Share::Part)
-    } else {
-        Ok(Share::AllOrNone)
+    let holds = async |sql| anyhow::Ok(server.query_opt(sql, &[]).await?.is_some());
+    if knows.get(1) && holds(LACKED_SHARDS).await? {
+        return Ok(Share::Unknown);
+    } else if !knows.get::<_, bool>(0) {
+        return Ok(Share::All);
     }
+    let is_sharded = server.query_opt(IS_SHARDED, &[&table]).await?.is_some();
+    Ok(match (holds(LACKS_SHARDS).await?, is_sharded) {
+        (_, true) if is_endpoint && holds(IS_ONE_OF_CELLS).await? => Share::Routed,
+        (false, _) => Share::All,
+        (true, true) => Share::Part,
+        (true, false) => Share::AllOrNone,
+    })
 }
 
 /// Of the server that is to be written. An endpoint answers for `main`.
-pub(crate) async fn require_one_cell(live: &Client, table: &str) -> anyhow::Result<()> {
+pub(crate) async fn require_all_rows(live: &Client, is_endpoint: bool, table: &str) -> anyhow::Result<Share> {
+    let share = share(live, is_endpoint, table).await?;
     ensure!(
-        share(live, table).await? != Share::Part,
-        "{table} is sharded, and other cells serve some of its shards; hint: {BY_HAND}"
+        share != Share::Part,
+        "{table} is sharded, and other cells serve some of its shards; hint: name the writer port of an endpoint in --dsn"
     );
-    Ok(())
+    Ok(share)
 }
 
-/// Of the server that is to be read.
-pub(crate) async fn require_all_old_rows(old: &Client, table: &str) -> anyhow::Result<()> {
+/// Of the only server that is read.
+pub(crate) async fn require_all_old_rows(old: &Client, is_endpoint: bool, table: &str) -> anyhow::Result<()> {
     let any_row = format!("SELECT FROM {table} LIMIT 1");
-    let (is_whole, hint) = match share(old, table).await? {
-        Share::All => return Ok(()),
-        Share::Part => (false, BY_HAND),
+    let (is_whole, hint) = match share(old, is_endpoint, table).await? {
+        Share::All | Share::Routed => return Ok(()),
+        Share::Part => (false, "give --at a moment after the first restore point of all cells"),
         Share::AllOrNone => (
             old.query_opt(&any_row, &[]).await?.is_some(),
             "unsharded tables are in the cell main, so use a server of that",

@@ -1,11 +1,12 @@
 //! Puts rows of a table back as they were at a moment, by one ordinary transaction.
 
+mod old;
+mod routed;
+
 use std::fmt;
 use std::path::PathBuf;
-use std::pin::pin;
 
 use anyhow::{Context, bail, ensure};
-use futures_util::StreamExt;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use serde::Serialize;
 use synapse_backup_catalog::target::Moment;
@@ -14,15 +15,17 @@ use synapse_wal_client::Dsn;
 use tokio_postgres::Client;
 
 use crate::Archives;
-use crate::partial::{require_all_old_rows, require_one_cell};
-use crate::scratch::Scratch;
+use crate::partial::{Share, is_endpoint, require_all_rows};
+use old::{Old, Wanted};
+use routed::Routed;
 
 /// Both servers spell a value in the same way, and hide no row.
 const SETTINGS: &str = "SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL extra_float_digits = 3; \
     SET LOCAL row_security = off; SET LOCAL statement_timeout = 0";
 const NAME: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname), CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END, \
     relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = oid) FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
-const COLUMNS: &str = "SELECT attname::text, attidentity = 'a', EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'p') AND attnum = ANY (conkey)) \
+const COLUMNS: &str = "SELECT attname::text, attidentity = 'a', EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'p') AND attnum = ANY (conkey)), \
+    concat(quote_ident(attname), ' ', format_type(atttypid, atttypmod), ' COLLATE ' || nullif(attcollation, 0)::regcollation) \
     FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
 const OLD: &str = "pg_temp.synapse_old_rows";
 /// How many rows a plan shows.
@@ -85,6 +88,17 @@ struct Column {
     is_key: bool,
     /// `GENERATED ALWAYS AS IDENTITY`
     is_fixed: bool,
+    /// Its name, type and collation.
+    definition: String,
+}
+
+/// The table in the running cluster.
+struct Described {
+    name: String,
+    /// What leaves its heirs out.
+    only: String,
+    columns: Vec<Column>,
+    share: Share,
 }
 
 impl Rows {
@@ -94,50 +108,46 @@ impl Rows {
     /// If the table has no primary key, a server has only a part of it, or a server refuses. Nothing is changed then.
     pub async fn restore(&self, live: &Dsn, source: &Source, confirm: bool) -> anyhow::Result<RowsPlan> {
         // A mistake shows before the long part.
-        self.describe(&connect(live).await?).await?;
-        let (_scratch, old) = match source {
-            Source::Server(dsn) => (None, connect(dsn).await?),
-            Source::Archives { archives, at, scratch } => {
-                let (scratch, client) =
-                    Scratch::restore(archives, *at, scratch, (live.user(), live.database())).await?;
-                (Some(scratch), client)
-            }
-        };
-        let live = connect(live).await?;
-        old.batch_execute(&format!("BEGIN READ ONLY; {SETTINGS}")).await?;
-        live.batch_execute(&format!("BEGIN; {SETTINGS}")).await?;
-        let (name, only, mut columns) = self.describe(&live).await?;
-        let had: Vec<String> = old.query(COLUMNS, &[&name]).await?.iter().map(|it| it.get(0)).collect();
-        ensure!(!had.is_empty(), "there was no table {name} at that moment");
-        require_all_old_rows(&old, &name).await?;
+        let is_endpoint = is_endpoint(live).await?;
+        self.describe(&connect(live).await?, is_endpoint).await?;
+        let mut old = Old::open(source, (live.user(), live.database())).await?;
+        let work = connect(live).await?;
+        work.batch_execute(&format!("BEGIN; {SETTINGS}")).await?;
+        let Described {
+            name,
+            only,
+            mut columns,
+            share,
+        } = self.describe(&work, is_endpoint).await?;
+        let had = old.columns(&name).await?;
         let new_columns = columns
             .extract_if(.., |it| !it.is_key && !had.contains(&it.name))
             .map(|it| it.name)
             .collect();
         let (table, list) = (format!("{only}{name}"), listed(&columns, "", |_| true));
-        live.batch_execute(&format!(
-            "CREATE TEMPORARY TABLE {OLD} ON COMMIT DROP AS SELECT {list} FROM {table} WITH NO DATA"
-        ))
-        .await?;
-        let rows = old
-            .copy_out(&format!(
-                "COPY (SELECT {list} FROM {table} WHERE (\n{}\n)) TO STDOUT",
-                self.condition
-            ))
-            .await;
-        let rows = rows.context("cannot read the old rows")?;
-        let mut sink = pin!(live.copy_in(&format!("COPY {OLD} FROM STDIN")).await?);
-        futures_util::SinkExt::send_all(&mut sink, &mut pin!(rows.fuse())).await?;
+        let types = Vec::from_iter(columns.iter().map(|it| &*it.definition)).join(", ");
+        work.batch_execute(&format!("CREATE TEMPORARY TABLE {OLD} ({types}) ON COMMIT DROP"))
+            .await?;
+        let wanted = Wanted {
+            name: &name,
+            table: &table,
+            list: &list,
+            condition: &self.condition,
+        };
         let plan = RowsPlan {
-            matched: sink.finish().await?,
+            matched: old.copy(&wanted, &work, OLD).await?,
             table: name,
             new_columns,
             ..RowsPlan::default()
         };
-        self.compare(&live, &table, &columns, plan, confirm).await
+        let routed = match share {
+            Share::Routed => Some(Routed::begin(live, &work, &table, &columns).await?),
+            Share::All | Share::Part | Share::AllOrNone | Share::Unknown => None,
+        };
+        self.compare(&work, (&table, routed), &columns, plan, confirm).await
     }
 
-    async fn describe(&self, live: &Client) -> anyhow::Result<(String, String, Vec<Column>)> {
+    async fn describe(&self, live: &Client, is_endpoint: bool) -> anyhow::Result<Described> {
         let only = self
             .table
             .split_once(' ')
@@ -154,11 +164,16 @@ impl Rows {
             only.is_some() || !row.get::<_, bool>(2),
             "other tables inherit from {name}, and each has its own rows; hint: restore each of them, and this one as 'ONLY {name}'"
         );
-        require_one_cell(live, &name).await?;
+        let share = require_all_rows(live, is_endpoint, &name).await?;
+        ensure!(
+            share != Share::Routed || self.changed_until.is_none(),
+            "rows that move between cells do not show when they were written; hint: leave out --changed-until, and narrow --where"
+        );
         let column = |row: &tokio_postgres::Row| Column {
             name: row.get(0),
             is_fixed: row.get(1),
             is_key: row.get(2),
+            definition: row.get(3),
         };
         let mut columns: Vec<Column> = live.query(COLUMNS, &[&name]).await?.iter().map(column).collect();
         ensure!(
@@ -173,13 +188,18 @@ impl Rows {
             bail!("{name} has no column {unknown} that can be written");
         }
         columns.retain(|it| it.is_key || self.columns.is_empty() || self.columns.contains(&it.name));
-        Ok((name, row.get(1), columns))
+        Ok(Described {
+            name,
+            only: row.get(1),
+            columns,
+            share,
+        })
     }
 
     async fn compare(
         &self,
         live: &Client,
-        table: &str,
+        (table, routed): (&str, Option<Routed>),
         columns: &[Column],
         mut plan: RowsPlan,
         confirm: bool,
@@ -200,7 +220,8 @@ impl Rows {
         let (updates, is_gone) = (format!("{differs} AND {is_early}"), "now.ctid IS NULL");
         let with_deleted = self.columns.is_empty() && (self.changed_until.is_none() || self.with_deleted);
         let inserts = if with_deleted { is_gone } else { "false" };
-        let joined = format!("{OLD} was LEFT JOIN {table} now ON {now_key} = {was_key}");
+        let present = routed.as_ref().map_or(table, |_| routed::NOW);
+        let joined = format!("{OLD} was LEFT JOIN {present} now ON {now_key} = {was_key}");
         live.batch_execute(&format!("ANALYZE {OLD}")).await?;
         self.trust_times(live, &format!("{joined} WHERE {differs} AND NOT {is_early}"))
             .await?;
@@ -216,28 +237,27 @@ impl Rows {
         let row = live.query_one(&format!("SELECT {counted} FROM {joined}"), &[]).await?;
         let [updated, inserted, all] = [0, 1, 2].map(|at| row.get::<_, i64>(at).unsigned_abs());
         (plan.updated, plan.inserted, plan.kept) = (updated, inserted, all - updated - inserted);
+        let shown = format!("CASE WHEN NOT {is_gone} THEN left({now_all}::text, 200) END, left({was_all}::text, 200)");
         let sample = format!(
-            "SELECT CASE WHEN NOT {is_gone} THEN left({now_all}::text, 200) END, left({was_all}::text, 200) FROM {joined} WHERE {} OR {inserts} ORDER BY {was_key} LIMIT {SAMPLE}",
+            "SELECT {shown} FROM {joined} WHERE {} OR {inserts} ORDER BY {was_key} LIMIT {SAMPLE}",
             counts[0]
         );
-        plan.sample = live
-            .query(&sample, &[])
-            .await?
-            .iter()
-            .map(|it| (it.get(0), it.get(1)))
-            .collect();
+        let sample = live.query(&sample, &[]).await?;
+        plan.sample = sample.iter().map(|it| (it.get(0), it.get(1))).collect();
         if !confirm {
             live.batch_execute("ROLLBACK").await?;
             return Ok(plan);
         }
+        if let Some(routed) = routed {
+            let rows = [(&*counts[0], updated), (inserts, inserted)]
+                .map(|(it, count)| (format!("{joined} WHERE {it}"), count));
+            routed.write(live, (table, &plan.table), columns, rows).await?;
+            return Ok(RowsPlan { done: true, ..plan });
+        }
         let set = listed(columns, "", is_set);
         let update =
             format!("UPDATE {table} now SET ({set}) = {was} FROM {OLD} was WHERE {now_key} = {was_key} AND {updates}");
-        let (list, values) = (listed(columns, "", |_| true), listed(columns, "was.", |_| true));
-        let insert = format!(
-            "INSERT INTO {} ({list}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {joined} WHERE {inserts}",
-            plan.table
-        );
+        let insert = insertion(&plan.table, columns, &format!("{joined} WHERE {inserts}"));
         write(live, [(&update, updated), (&insert, inserted)]).await?;
         Ok(RowsPlan { done: true, ..plan })
     }
@@ -263,14 +283,23 @@ impl Rows {
 /// Commits if each statement writes as many rows as were planned.
 async fn write(live: &Client, statements: [(&str, u64); 2]) -> anyhow::Result<()> {
     for (statement, planned) in statements.into_iter().filter(|it| it.1 > 0) {
-        let written = live.execute(statement, &[]).await?;
-        ensure!(
-            written == planned,
-            "nothing was changed, because the server has written {written} of {planned} rows; hint: look for a rule or a trigger \
-             that holds writes back. If applications have changed these rows just now, run this again"
-        );
+        require_planned(live.execute(statement, &[]).await?, planned)?;
     }
     Ok(live.batch_execute("COMMIT").await?)
+}
+
+fn require_planned(written: u64, planned: u64) -> anyhow::Result<()> {
+    ensure!(
+        written == planned,
+        "nothing was changed, because the server has written {written} of {planned} rows; hint: look for a rule or a trigger \
+         that holds writes back. If applications have changed these rows just now, run this again"
+    );
+    Ok(())
+}
+
+fn insertion(table: &str, columns: &[Column], rows: &str) -> String {
+    let (list, values) = (listed(columns, "", |_| true), listed(columns, "was.", |_| true));
+    format!("INSERT INTO {table} ({list}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {rows}")
 }
 
 fn listed(columns: &[Column], side: &str, of: impl Fn(&Column) -> bool) -> String {

@@ -1,5 +1,6 @@
 //! A server that is restored to be read once.
 
+use std::collections::VecDeque;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -7,34 +8,92 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use synapse_backup_catalog::target::{Moment, Target};
-use synapse_backup_restore::{Durability, Options, shell};
+use synapse_backup_restore::{Action, Durability, Options, shell};
 use synapse_bin_console::narrate;
+use synapse_shard_cells::commit_stored;
+use synapse_shard_twophase::Id;
 use tokio_postgres::{Client, NoTls};
 
 use crate::Archives;
+use crate::archives::Chosen;
+use crate::server::ROLE;
+use crate::survey::{Overview, Stop, Stops, Survey, Until};
 
 /// It only names the socket.
 const PORT: u16 = 5432;
 const STOP_WITHIN: Duration = Duration::from_secs(30);
+const SUPERUSER: &str = "SELECT rolname::text FROM pg_roles WHERE rolsuper AND rolcanlogin ORDER BY oid LIMIT 1";
+const SHOW_DIGESTS: &str = "SET synapse.ddl = 'ignore'; GRANT SELECT ON synapse.digests TO PUBLIC; \
+    GRANT EXECUTE ON FUNCTION synapse.spell_served TO PUBLIC";
 
 /// It is stopped and removed when this is dropped.
 pub(crate) struct Scratch(PathBuf);
 
-impl Scratch {
-    /// Only the directory's owner can reach its socket, so it asks for no password.
-    pub(crate) async fn restore(
-        archives: &Archives,
-        at: Moment,
-        within: &Path,
-        (user, database): (&str, &str),
-    ) -> anyhow::Result<(Scratch, Client)> {
+/// The servers that have the old rows, `main` first. Each is restored when it is asked for, so the disk has one at a time.
+pub(crate) struct Scratches {
+    directory: PathBuf,
+    /// With several cells each has the branches that it has to commit.
+    left: VecDeque<(Chosen, Option<Vec<Id>>)>,
+}
+
+impl Scratches {
+    pub(crate) async fn plan(archives: &Archives, at: Moment, within: &Path) -> anyhow::Result<Scratches> {
         let directory = std::path::absolute(within)?.join(format!("synapse-{:08x}", rand::random::<u32>()));
         let options = Options {
             durability: Durability::Fast,
             tablespaces: Some(directory.join("scratch_tablespaces")),
             ..Options::new(Target::Latest, directory.clone())
         };
-        let chosen = archives.choose(Some(at), options).await?;
+        let promoted = Options {
+            action: Action::Promote,
+            ..options.clone()
+        };
+        let left = match Survey::take(archives, (&Until::Time(at), None), &promoted).await? {
+            None => [(archives.choose(Some(at), options).await?, None)].into(),
+            Some(survey) => {
+                let Stops(all) = survey.stops(archives, &promoted).await?;
+                let (stops, chosen): (Vec<Stop>, Vec<Chosen>) = all.into_iter().unzip();
+                narrate(Overview(&stops).to_string().trim_end());
+                chosen
+                    .into_iter()
+                    .zip(stops.into_iter().map(|it| Some(it.commits)))
+                    .collect()
+            }
+        };
+        Ok(Scratches { directory, left })
+    }
+
+    /// Whether they are all cells.
+    pub(crate) fn are_cells(&self) -> bool {
+        self.left.iter().all(|it| it.1.is_some())
+    }
+
+    /// The one before must have been dropped.
+    pub(crate) async fn next(&mut self, login: (&str, &str)) -> anyhow::Result<Option<(Scratch, Client)>> {
+        let Some((chosen, commits)) = self.left.pop_front() else {
+            return Ok(None);
+        };
+        let (scratch, owner) = Scratch::restore(&chosen, self.directory.clone(), login).await?;
+        if let Some(commits) = commits {
+            let role = chosen.nameplate.as_ref().map_or(ROLE, |it| &it.outline.role);
+            let superuser = scratch
+                .connect((role, login.1))
+                .await?
+                .query_one(SUPERUSER, &[])
+                .await?;
+            let session = scratch.connect((superuser.try_get(0)?, login.1)).await?;
+            session.batch_execute("SET default_transaction_read_only = off").await?;
+            synapse_engine_setup::roll_back_parts(&session).await?;
+            commit_stored(&session, &commits).await?;
+            session.batch_execute(SHOW_DIGESTS).await?;
+        }
+        Ok(Some((scratch, owner)))
+    }
+}
+
+impl Scratch {
+    /// Only the directory's owner can reach its socket, so it asks for no password.
+    async fn restore(chosen: &Chosen, directory: PathBuf, login: (&str, &str)) -> anyhow::Result<(Scratch, Client)> {
         let obstacles = &chosen.restore.plan().obstacles;
         ensure!(
             obstacles.is_empty(),
@@ -51,15 +110,20 @@ impl Scratch {
         let alone = format!(
             "-p {PORT} -k {socket} -c listen_addresses='' -c hba_file={rules} -c hot_standby=on -c ssl=off -c shared_buffers=128MB -c huge_pages=off"
         );
-        chosen.start(&directory, alone, user).await?;
+        chosen.start(&directory, alone, login.0).await?;
+        let client = scratch.connect(login).await?;
+        Ok((scratch, client))
+    }
+
+    async fn connect(&self, (user, database): (&str, &str)) -> anyhow::Result<Client> {
         let mut config = tokio_postgres::Config::new();
-        config.host_path(&directory).port(PORT).user(user).dbname(database);
+        config.host_path(&self.0).port(PORT).user(user).dbname(database);
         let (client, connection) = config
             .connect(NoTls)
             .await
             .context("cannot connect to the restored server")?;
         tokio::spawn(connection);
-        Ok((scratch, client))
+        Ok(client)
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_change::{Change, Part};
+use synapse_engine_change::{Change, Part, Relation};
 use synapse_engine_context::clock;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::peer::Again;
@@ -25,6 +25,7 @@ use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_identity::{Origin, RowId};
 use synapse_engine_plan::{Path, Unsent};
 use synapse_engine_replication::Delivery;
+use synapse_engine_setup::{COMMITS, SCHEMA};
 use synapse_engine_statements::{BarrierSession, Session, our_roidents};
 use synapse_wal_types::{Lsn, Oid};
 use tokio::time::Instant;
@@ -373,13 +374,16 @@ impl Applier {
 }
 
 /// Whether a transaction is a batch of its own: one too large for a block, one that changes the schema, one that
-/// truncates tables, or one that resends values.
+/// truncates tables, or one that resends values. So is one that deletes notes of commits in several cells: merged with
+/// those that have made them, it would leave no trace in this server's WAL, where a restore looks for them (decision 47).
 fn alone(next: &Next) -> bool {
+    let is_notes = |relation: &Relation| relation.name == COMMITS && relation.schema == SCHEMA;
     next.part() != Part::Whole
         || next.block.transactions[next.at].resends()
         || changes_schema(next)
-        || next
-            .block
-            .changes_of(next.at)
-            .any(|change| matches!(change, Change::Truncate { .. }))
+        || next.block.changes_of(next.at).any(|change| match change {
+            Change::Truncate { .. } => true,
+            Change::Delete { relation, .. } => is_notes(relation),
+            Change::Insert { .. } | Change::Update { .. } => false,
+        })
 }

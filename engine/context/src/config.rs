@@ -2,6 +2,7 @@
 
 pub mod access;
 mod archive;
+mod checks;
 mod conflicts;
 pub mod endpoint;
 pub mod reload;
@@ -19,6 +20,7 @@ use synapse_engine_transport::cert::ValidFor;
 use synapse_wal_client::Dsn;
 
 pub use archive::ArchiveSection;
+pub use checks::ChecksSection;
 pub use conflicts::ConflictsSection;
 pub use synapse_wal_types::Bytes;
 
@@ -49,6 +51,9 @@ pub struct Config {
     /// `[archive]`
     #[serde(default)]
     pub archive: Option<ArchiveSection>,
+    /// `[checks]`
+    #[serde(default)]
+    pub checks: ChecksSection,
     /// `[tls]`. Without it, the cluster issues this node's certificate.
     #[serde(default)]
     pub tls: Option<TlsSection>,
@@ -273,6 +278,7 @@ impl Config {
             .as_ref()
             .map_or(Ok(()), endpoint::EndpointSection::check)?;
         config.archive.as_ref().map_or(Ok(()), ArchiveSection::check)?;
+        config.checks.check(config.archive.is_some())?;
         for pattern in &config.replication.exclude {
             pattern
                 .parse::<synapse_engine_setup::Pattern>()

@@ -13,7 +13,7 @@ const DATABASE: &str = "SELECT json_build_object('name', datname, 'encoding', pg
     'locale', coalesce(it ->> 'datlocale', it ->> 'daticulocale'), 'rules', it ->> 'daticurules')::text \
     FROM pg_database d, to_jsonb(d) AS it WHERE datname = $1";
 /// The sections that are the same on all nodes, but for addresses and the archive's folder.
-const SECTIONS: [&str; 5] = ["replication", "schema", "conflicts", "endpoint", "archive"];
+const SECTIONS: [&str; 6] = ["replication", "schema", "conflicts", "endpoint", "archive", "checks"];
 
 /// It travels and is stored as JSON.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

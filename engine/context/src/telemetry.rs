@@ -103,6 +103,12 @@ pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
 pub const RESTORE_POINT_FAILED: &str = "synapse_restore_point_failed";
 /// For how long the oldest prepared branch of this writer has been open.
 pub const OPEN_PART_SECONDS: &str = "synapse_open_part_seconds";
+/// Whether the last scheduled comparison has found a difference.
+pub const ROWS_DIFFER: &str = "synapse_rows_differ";
+/// Whether the last scheduled check of a kind has not passed.
+pub const CHECK_FAILED: &str = "synapse_check_failed";
+/// How long ago it has ended.
+pub const CHECK_AGE_SECONDS: &str = "synapse_check_age_seconds";
 /// The term of the metadata log.
 pub const RAFT_TERM: &str = "synapse_raft_term";
 /// Whether this node leads the metadata log.

@@ -1,11 +1,11 @@
 //! How a new node gets its certificate with a one-time token, on both sides.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use synapse_engine_cluster::{Command, Refusal, State, Token};
+use synapse_engine_cluster::{Command, Refusal, State, Token, TokenDigest};
 use synapse_engine_context::computing::Computing;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::outline::Outline;
@@ -22,8 +22,9 @@ use crate::certificates::seconds;
 use crate::founding::founding;
 use crate::membership::{LOG_TIMEOUT, Membership, addresses, own_address};
 use crate::messages::{decode, encode};
-use crate::removing::NotChanged;
+use crate::removing::{NotChanged, stopping};
 use crate::token::{JoinToken, digest};
+use crate::vacating;
 
 /// How long a member may take to answer an application. It asks the others first.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(15);
@@ -58,6 +59,19 @@ enum Admission {
     },
     /// An [`Outline`], and the name that the token is for.
     Outline(String, Option<NodeId>),
+    /// The same for the token that restores a cell, and what that cell has to fit into.
+    Vacancy(String, Option<NodeId>, String),
+}
+
+/// What a member tells the owner of a token.
+#[derive(Clone, Debug)]
+pub struct Introduction {
+    /// What the cluster's nodes look like.
+    pub outline: Outline,
+    /// The name that the token is for.
+    pub name: Option<NodeId>,
+    /// If the token restores a cell: what [`Vacancies`](crate::Vacancies) says.
+    pub vacancy: Option<String>,
 }
 
 /// A new node.
@@ -111,7 +125,7 @@ pub async fn fetch_certificate(
             authorities,
             peers,
         } => Some((certificate.clone(), authorities.clone(), peers.clone())),
-        Admission::Refused { .. } | Admission::Outline(..) => None,
+        Admission::Refused { .. } | Admission::Outline(..) | Admission::Vacancy(..) => None,
     };
     let failures = Failures::to("get a certificate yet");
     let (certificate, authorities, peers) = ask_members(token, &application, patience, failures, admitted).await?;
@@ -124,22 +138,23 @@ pub async fn fetch_certificate(
     Ok(issued.store(&request, &certificate)?)
 }
 
-/// What the cluster's nodes look like, and the name that the token is for. `None` from members of version 0.1.0.
+/// Asks a member, and does not use the token up. `None` from members of version 0.1.0.
 ///
 /// # Errors
 /// [`NotAdmitted`].
-pub async fn fetch_outline(
-    token: &JoinToken,
-    patience: Duration,
-) -> Result<Option<(Outline, Option<NodeId>)>, NotAdmitted> {
+pub async fn fetch_outline(token: &JoinToken, patience: Duration) -> Result<Option<Introduction>, NotAdmitted> {
     let application = Application {
         secret: token.secret(),
         node: "anyone:0".parse().expect("a name and an incarnation"),
         places: 0,
         request: Vec::new(),
     };
+    let read = |text: &str, name, vacancy| {
+        serde_json::from_str(text).map(|outline| Some(Introduction { outline, name, vacancy }))
+    };
     let outline = |answer: Option<&Admission>| match answer {
-        Some(Admission::Outline(text, name)) => Some(serde_json::from_str(text).map(|outline| Some((outline, *name)))),
+        Some(Admission::Outline(text, name)) => Some(read(text, *name, None)),
+        Some(Admission::Vacancy(text, name, vacancy)) => Some(read(text, *name, Some(vacancy.clone()))),
         Some(Admission::Refused { why, .. }) if !why.contains("max-nodes is 0") => None,
         Some(Admission::Refused { .. } | Admission::Admitted { .. }) | None => Some(Ok(None)),
     };
@@ -207,14 +222,50 @@ fn cell_for(state: &State, node: Option<NodeId>, named: Option<CellName>) -> Res
         (Some((node, own)), _) if !own.is_main() && state.members(own).count() == 1 => {
             Err(NotChanged::Refused(format!(
                 "{node} is the only node of cell {own}, so no other can take its place; hint: start it again. If it is lost, \
-             restore the cluster, or give up the cell and its shards with `synapsectl node remove {node}`"
+             run `synapsectl cell restore {own}`, or give up the cell and its shards with `synapsectl node remove {node}`"
             )))
         }
         (None, Some(named)) if has_ended(named) => Err(NotChanged::Refused(format!(
-            "the last node of cell {named} was removed, and no cell has that name again; hint: choose another"
+            "the last node of cell {named} was removed, and no cell has that name again; hint: choose another, or bring it back with `synapsectl cell restore {named}`"
         ))),
         (own, named) => Ok(named.or(own.map(|(_, cell)| cell).filter(|cell| !cell.is_main()))),
     }
+}
+
+/// A new token, when it expires, and the commands that make it valid.
+pub(crate) fn offer(
+    membership: &Membership,
+    state: &State,
+    node: Option<NodeId>,
+    valid: Duration,
+) -> Result<(JoinToken, SystemTime, Vec<Command>), NotChanged> {
+    let issuing = state.issuing().ok_or_else(|| NotChanged::Refused(NO_KEY.to_owned()))?;
+    let (now, config) = (SystemTime::now(), &membership.shared.config);
+    let mut authorities: Vec<_> = membership.keys.current().authorities().collect();
+    authorities.retain(|authority| *authority != issuing.id);
+    authorities.insert(0, issuing.id);
+    // A lost node may be among the members, so this one is asked first.
+    let mut addresses: Vec<String> = addresses(state).into_values().collect();
+    let own = own_address(config);
+    addresses.sort_by_key(|address| Some(address) != own.as_ref());
+    let token = JoinToken::new(config.cluster.name.clone(), addresses, &authorities);
+    // The node that restores a cell may enter long after it has used its token.
+    let is_over = |(old, token): &(&TokenDigest, &Token)| {
+        token.expires_at <= seconds(now) && vacating::cell_of(state, old).is_none()
+    };
+    let expired = state.tokens().filter(is_over);
+    let dropped = expired.map(|(old, _)| Command::DropToken { digest: old.clone() });
+    let added = add_token(digest(token.secret()), node, now + valid);
+    Ok((token, now + valid, dropped.chain([added]).collect()))
+}
+
+fn add_token(digest: TokenDigest, node: Option<NodeId>, expires: SystemTime) -> Command {
+    let token = Token {
+        node,
+        expires_at: seconds(expires),
+        used_by: None,
+    };
+    Command::AddToken { digest, token }
 }
 
 impl Membership {
@@ -248,31 +299,28 @@ impl Membership {
                 )));
             }
             let cell = cell_for(&state, node, cell)?;
-            let issuing = state.issuing().ok_or_else(|| NotChanged::Refused(NO_KEY.to_owned()))?;
-            let (now, cluster) = (SystemTime::now(), self.shared.config.cluster.name.clone());
-            let mut authorities: Vec<_> = self.keys.current().authorities().collect();
-            authorities.retain(|authority| *authority != issuing.id);
-            authorities.insert(0, issuing.id);
-            // A lost node may be among the members, so this one is asked first.
-            let mut addresses: Vec<String> = addresses(&state).into_values().collect();
-            let own = own_address(&self.shared.config);
-            addresses.sort_by_key(|address| Some(address) != own.as_ref());
-            let mut token = JoinToken::new(cluster, addresses, &authorities);
+            let (mut token, expires, commands) = offer(&self, &state, node, valid)?;
             token.cell = cell;
-            for (old, _) in state.tokens().filter(|(_, token)| token.expires_at <= seconds(now)) {
-                self.decide(Command::DropToken { digest: old.clone() }).await?;
-            }
-            let expires = now + valid;
-            self.decide(Command::AddToken {
-                digest: digest(token.secret()),
-                token: Token {
-                    node,
-                    expires_at: seconds(expires),
-                    used_by: None,
-                },
-            })
-            .await?;
+            self.decide_all(commands).await?;
             Ok((token, expires))
+        })
+    }
+
+    /// Lets the nodes in that have chosen [secrets](crate::Secret) with these digests, within `valid`.
+    ///
+    /// # Errors
+    /// [`NotChanged`].
+    pub fn invite(
+        self: Arc<Self>,
+        digests: Vec<String>,
+        valid: Duration,
+    ) -> BoxFuture<'static, Result<(), NotChanged>> {
+        Box::pin(async move {
+            self.found_alone().await?;
+            self.trusting().await?;
+            let expires = SystemTime::now() + valid;
+            let commands = digests.into_iter().map(|it| add_token(TokenDigest(it), None, expires));
+            self.decide_all(commands.collect()).await
         })
     }
 
@@ -331,10 +379,13 @@ impl Membership {
         if places == 0 {
             let outline = outline(&self.shared, &state).await;
             let outline = outline.map_err(|error| NotChanged::NotNow(error.to_string()))?;
-            return Ok(Admission::Outline(
-                serde_json::to_string(&outline).expect("plain data"),
-                token.node,
-            ));
+            let outline = serde_json::to_string(&outline).expect("plain data");
+            let Some(cell) = vacating::cell_of(&state, &digest) else {
+                return Ok(Admission::Outline(outline, token.node));
+            };
+            let vacancies = self.respondents.vacancies.get().and_then(Weak::upgrade);
+            let vacancy = vacancies.ok_or_else(stopping)?.describe(cell).await?;
+            return Ok(Admission::Vacancy(outline, token.node, vacancy));
         }
         if places != ours {
             return Err(NotChanged::Refused(format!(

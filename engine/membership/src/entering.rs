@@ -12,6 +12,7 @@ use synapse_engine_replication::MemberChange;
 use crate::membership::{LOG_TIMEOUT, Membership, own_address};
 use crate::messages::{Entrant, Question, Reply};
 use crate::removing::NotChanged;
+use crate::vacating;
 
 /// Why a node is not made a member now. That node gets the text, and asks again.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +33,12 @@ enum NotEntered {
         "the clock of {0} was behind when it began, so it counts as older than before; hint: correct the clock, and start the daemon with an empty data directory"
     )]
     ClockBehind(NodeId),
+    #[error("cell {0} waits for the node that restores it; hint: add this node afterwards")]
+    Vacant(CellName),
+    #[error(
+        "{0} was the only node of cell {1}, which would end without it; hint: start it with its own data directory. If that is lost: synapsectl cell restore {1}"
+    )]
+    OnlyNode(NodeId, CellName),
     #[error("no majority agrees: {0}")]
     NoMajority(String),
     #[error("the members continue without its earlier incarnation")]
@@ -187,6 +194,15 @@ fn entry(
     if (has_cells || !cell.is_main()) && state.commands().min(profile.commands) < Command::CELLS {
         return Err(Refusal::CellsUnknown.into());
     }
+    let describe = Command::Describe {
+        node: name,
+        profile: profile.clone(),
+    };
+    if let Some(steps) = vacating::entry(state, node, cell) {
+        return Ok(steps.into_iter().chain([describe]).collect());
+    } else if vacating::is_vacant(state, cell) {
+        return Err(NotEntered::Vacant(cell));
+    }
     let earlier = state
         .members(cell)
         .origins()
@@ -197,6 +213,9 @@ fn entry(
         }
         if node < earlier {
             return Err(NotEntered::ClockBehind(name));
+        }
+        if !cell.is_main() && state.members(cell).count() == 1 {
+            return Err(NotEntered::OnlyNode(name, cell));
         }
     }
     let remove = earlier.map(|earlier| Command::Member(MemberChange::Remove(earlier)));
@@ -210,7 +229,6 @@ fn entry(
             join = beyond;
         }
     }
-    let describe = Command::Describe { node: name, profile };
     Ok(remove.into_iter().chain([join, describe]).collect())
 }
 

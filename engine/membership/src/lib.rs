@@ -23,6 +23,7 @@
 mod admitting;
 mod alike;
 mod authorities;
+mod carrier;
 mod certificates;
 mod duties;
 mod endpoints;
@@ -40,10 +41,11 @@ mod renewing;
 mod respondents;
 mod settings;
 mod token;
+mod vacating;
 mod view;
 mod writer;
 
-pub use admitting::{Newcomer, NotAdmitted, fetch_certificate, fetch_outline};
+pub use admitting::{Introduction, Newcomer, NotAdmitted, fetch_certificate, fetch_outline};
 pub use alike::Unlike;
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
 pub use leases::Held;
@@ -52,5 +54,6 @@ pub use messages::Removal;
 pub use removing::NotChanged;
 pub use renewing::keep_certificate;
 pub use respondents::{Malformed, Request, Respondent, Response, Subject, Unanswered};
-pub use token::{InvalidToken, JoinToken};
+pub use token::{InvalidToken, JoinToken, Secret};
+pub use vacating::{Vacancies, give_up_vacancy, is_vacant, vacate};
 pub use view::{LogView, MemberView, View};

@@ -1,13 +1,13 @@
 //! The metadata log of a running daemon, and what follows from it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
-use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::reconfiguration::Carryover;
@@ -19,13 +19,14 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_links::post::{Addressee, Post};
-use synapse_engine_metadata::{Carrier, Metadata, Timing};
+use synapse_engine_metadata::{Metadata, Timing};
 use synapse_engine_transport::{Holder, Keys};
 use synapse_wal_retry::Failures;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::alike::Alike;
+use crate::carrier::LogCarrier;
 use crate::duties;
 use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
@@ -465,6 +466,7 @@ impl Addressee for Membership {
                 }
                 Some(Question::Audit(question)) => self.respondents.respond(Subject::Audit, from, question).await,
                 Some(Question::Schema(question)) => self.respondents.respond(Subject::Schema, from, question).await,
+                Some(Question::Api(question)) => self.respondents.respond(Subject::Api, from, question).await,
                 Some(Question::Computing(reading)) => self.answer_computing(reading).await,
                 Some(Question::Past(cell)) => self.answer_past(cell),
                 None => Reply::Unknown,
@@ -485,25 +487,5 @@ impl Addressee for Membership {
     fn hear(&self, from: Origin, notice: &[u8]) {
         self.presence().take(from.node, notice);
         self.send_notices();
-    }
-}
-
-/// Carries messages of the log over the links.
-#[derive(Debug)]
-struct LogCarrier(Weak<Membership>);
-
-impl Carrier for LogCarrier {
-    fn carry(&self, to: Origin, message: Vec<u8>) -> BoxFuture<'_, io::Result<Vec<u8>>> {
-        Box::pin(async move {
-            let membership = self.0.upgrade().ok_or_else(|| io::Error::other("the daemon stops"))?;
-            let reply = membership.ask(to, &Question::Log(message), 2 * LOG_TIMEOUT).await;
-            match reply.map_err(io::Error::other)? {
-                Reply::Log(answer) => Ok(answer),
-                Reply::NotNow(why) => Err(io::Error::other(why)),
-                reply @ (Reply::Standing(_) | Reply::Entered | Reply::Unknown) => {
-                    Err(io::Error::other(format!("{to} gave an unexpected answer: {reply:?}")))
-                }
-            }
-        })
     }
 }

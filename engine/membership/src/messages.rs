@@ -29,6 +29,8 @@ pub(crate) enum Question {
     Past(CellName),
     /// A question for the schema of `main`, from the first node of another cell. It is answered with [`Reply::Log`].
     Schema(Vec<u8>),
+    /// What an operator asks of this node through another. It is answered with [`Reply::Log`].
+    Api(Vec<u8>),
 }
 
 /// Whether the server is asked for an answer.

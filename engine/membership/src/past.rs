@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest time between two marks of a cell, and between two questions to a node. It also limits the wait for an answer.
 const PACE: Duration = Duration::from_secs(1);
 const WAY_OUT: &str = "hint: if another node of that cell still serves, resync from it. Otherwise start the cell's machines \
-    from their latest disks, or restore all cells to a restore point: synapsectl cell restore";
+    from their latest disks, or stop its daemons, and bring it back from its archive: synapsectl cell restore CELL";
 
 /// A majority of a cell has stored the stream of its writer up to here. It is stored as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -326,7 +326,7 @@ impl Membership {
 }
 
 /// The setting of the metadata log that has a cell's mark.
-fn name(cell: CellName) -> String {
+pub(crate) fn name(cell: CellName) -> String {
     format!("stored/{cell}")
 }
 

@@ -98,7 +98,8 @@ impl Membership {
                 }
             }
             let lost = lost.iter().map(|member| member.node).collect();
-            let removed = self.propose_removal(&state, &members, &lost).await;
+            let commands = members.iter().map(|it| Command::Member(MemberChange::Remove(*it)));
+            let removed = self.propose_removal(&state, commands.collect(), &lost).await;
             if removed.is_err() {
                 self.allow_writes(&running).await;
             }
@@ -133,14 +134,12 @@ impl Membership {
         }
     }
 
-    async fn propose_removal(
+    pub(crate) async fn propose_removal(
         self: &Arc<Self>,
         state: &State,
-        members: &[Origin],
+        commands: Vec<Command>,
         lost: &BTreeSet<NodeId>,
     ) -> Result<(), NotChanged> {
-        let remove = |member: &Origin| Command::Member(MemberChange::Remove(*member));
-        let commands: Vec<Command> = members.iter().map(remove).collect();
         let undecided = |why: NotChanged| {
             NotChanged::NotNow(format!(
                 "{why}; the removal can still take effect when a majority is back; hint: name all lost nodes in one command"

@@ -10,8 +10,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synapse_engine_identity::{NodeId, Origin};
 
-use crate::Membership;
 use crate::messages::{Question, Reply};
+use crate::{Membership, Vacancies};
 
 /// The part of the daemon that a request is for.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +24,8 @@ pub enum Subject {
     Audit,
     /// The roles and the schema of `main`, for a new cell.
     Schema,
+    /// The status and the API of a node, in any cell.
+    Api,
 }
 
 /// All requests about one subject. Each variant names the type of its response.
@@ -84,6 +86,11 @@ impl Membership {
         registered.expect("a daemon has one part for each subject");
     }
 
+    /// Registers, once, what describes a lost cell to the node that restores it.
+    pub fn described_by(&self, vacancies: Weak<dyn Vacancies>) {
+        self.respondents.vacancies.get_or_init(|| vacancies);
+    }
+
     /// Asks another node.
     ///
     /// # Errors
@@ -100,6 +107,7 @@ impl Membership {
             Subject::Shards => Question::Shards(bytes.into()),
             Subject::Audit => Question::Audit(bytes),
             Subject::Schema => Question::Schema(bytes),
+            Subject::Api => Question::Api(bytes),
         };
         match self.ask(to, &question, patience).await? {
             Reply::Log(response) => Ok(Response(response, PhantomData)),
@@ -130,7 +138,7 @@ impl Subject {
             Subject::Writer | Subject::Shards | Subject::Schema => {
                 postcard::to_stdvec(value).expect("plain data always encodes")
             }
-            Subject::Audit => serde_json::to_vec(value).expect("plain data always encodes"),
+            Subject::Audit | Subject::Api => serde_json::to_vec(value).expect("plain data always encodes"),
         }
     }
 
@@ -139,7 +147,7 @@ impl Subject {
             Subject::Writer | Subject::Shards | Subject::Schema => {
                 postcard::from_bytes(bytes).map_err(|error| Malformed(error.into()))
             }
-            Subject::Audit => serde_json::from_slice(bytes).map_err(|error| Malformed(error.into())),
+            Subject::Audit | Subject::Api => serde_json::from_slice(bytes).map_err(|error| Malformed(error.into())),
         }
     }
 }
@@ -151,6 +159,8 @@ pub(crate) struct Respondents {
     shards: Slot,
     audit: Slot,
     schema: Slot,
+    api: Slot,
+    pub(crate) vacancies: OnceLock<Weak<dyn Vacancies>>,
 }
 
 type Slot = OnceLock<Weak<dyn Untyped>>;
@@ -169,6 +179,7 @@ impl Respondents {
             Subject::Shards => &self.shards,
             Subject::Audit => &self.audit,
             Subject::Schema => &self.schema,
+            Subject::Api => &self.api,
         }
     }
 }

@@ -29,6 +29,24 @@ pub struct JoinToken {
     pub cell: Option<CellName>,
 }
 
+/// The secret of a token that is yet to be made.
+#[derive(Clone, Copy, Serialize, Deserialize, derive_more::Debug)]
+pub struct Secret(#[debug(skip)] [u8; 16]);
+
+impl Secret {
+    /// A new one.
+    #[must_use]
+    pub fn random() -> Self {
+        Secret(rand::random())
+    }
+
+    /// What the members have to know. Anybody may see it.
+    #[must_use]
+    pub fn digest(self) -> String {
+        digest(self.0).0
+    }
+}
+
 /// The text is not a join token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
@@ -43,8 +61,9 @@ pub enum InvalidToken {
 }
 
 impl JoinToken {
-    /// A new token.
-    pub(crate) fn new(cluster: ClusterName, addresses: Vec<String>, authorities: &[Fingerprint]) -> Self {
+    /// A new token. It lets nobody in before the members know its secret.
+    #[must_use]
+    pub fn new(cluster: ClusterName, addresses: Vec<String>, authorities: &[Fingerprint]) -> Self {
         JoinToken {
             cluster,
             addresses,
@@ -52,6 +71,13 @@ impl JoinToken {
             secret: rand::random(),
             cell: None,
         }
+    }
+
+    /// The same way into the cluster, for a node that has chosen its secret itself.
+    #[must_use]
+    pub fn with(self, Secret(secret): Secret, cell: CellName) -> Self {
+        let cell = Some(cell);
+        JoinToken { secret, cell, ..self }
     }
 
     /// The authorities of which a member has a certificate.

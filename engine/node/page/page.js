@@ -32,6 +32,9 @@ const secondsUntil = (date) => (Date.parse(date) - Date.now()) / 1000;
 
 // What the status means
 
+/** The nodes of other cells that answer. */
+const others = (status) => status.other_nodes.filter((it) => it.status).map(({ node, status }) => ({ node, ...status }));
+
 /** What needs an operator, the worst first. */
 function findings(status) {
   const all = [];
@@ -44,6 +47,7 @@ function findings(status) {
     add("warn", `${status.node} is ${status.state}; hint: \`synapsectl health --ready\` says what it waits for`);
   }
   for (const peer of status.peers) for (const problem of peer.problems) add("bad", `on ${peer.node}: ${problem}`);
+  for (const { node, problems } of others(status)) for (const problem of problems) add("bad", `on ${node}: ${problem}`);
   for (const warning of status.warnings) add("warn", warning);
   for (const peer of status.peers.filter((peer) => peer.health !== "failed")) {
     if (peer.hint) add("warn", `the link from ${peer.node} is ${peer.state}; hint: ${peer.hint}`);
@@ -78,7 +82,7 @@ function links(status) {
     age: peer.lag_seconds,
     waits: peer.waits_for,
   }));
-  const others = status.peers.flatMap((peer) =>
+  const between = status.peers.flatMap((peer) =>
     names.filter((from) => from !== peer.node).map((from) => {
       const lag = silent.has(from) ? null : peer.lacks_bytes[from] ?? null;
       const link = { from, to: peer.node, lag, state: "" };
@@ -87,7 +91,9 @@ function links(status) {
       else if (isStalled(link)) link.state = "stalled";
       return link;
     }));
-  return [...incoming, ...others];
+  const elsewhere = others(status).flatMap(({ node, links }) =>
+    links.map(({ from, state, lag_bytes, lag_seconds }) => ({ from, to: node, state, lag: state === "connecting" ? null : lag_bytes, age: lag_seconds })));
+  return [...incoming, ...between, ...elsewhere];
 }
 
 // The past of each link, since the page was opened
@@ -171,6 +177,14 @@ function nodeCard(member, status) {
   const notes = [member.address, own && "this node", member.node === status.writer?.node && "writer",
     member.node === status.membership.leader && "metadata leader"];
   return tag(`li.${tone}`, tag("p.pair", tag("b", member.node), tag(`b.${tone}`, state)), tag("small", notes.filter(Boolean).join(" · ")));
+}
+
+function otherNodeCard({ node, cell, status }, { membership }) {
+  const member = membership.other_cells[cell]?.find((it) => it.node === node);
+  const state = member?.drained ? "drained" : status?.state ?? member?.state ?? "unknown";
+  const tone = { alive: "good", streaming: "good", failed: "bad", stopped: "bad", degraded: "bad" }[state] ?? "warn";
+  const notes = [member?.address, `cell ${cell}`, status?.is_writer && "writer", node === membership.leader && "metadata leader"];
+  return tag(`li.${tone}`, tag("p.pair", tag("b", node), tag(`b.${tone}`, state)), tag("small", notes.filter(Boolean).join(" · ")));
 }
 
 const factsCard = (name, state, tone, ...facts) =>
@@ -290,6 +304,12 @@ function archiveFacts(archive) {
   ];
 }
 
+function otherArchiveFact({ node, archive }) {
+  const age = archive.backup_age_seconds;
+  const backup = age === null ? "no backup" : `backup ${time(age)} ago`;
+  return fact(`On ${node}`, `${backup}, ${bytes(archive.lag_bytes)} behind`, (age === null || age > BACKUP_MAX_SECONDS) && "warn");
+}
+
 function nodeFacts(status) {
   const certificate = (name, date) => {
     const left = secondsUntil(date);
@@ -313,7 +333,7 @@ function showStatus(status) {
   showSummary(problems ? "bad" : warnings ? "warn" : "good", verdict || "All is well", found, status.node);
   show("whose", [new Text(`cluster ${status.cluster}, seen from ${status.node}`)]);
   show("updated", [new Text(`as of ${new Date().toLocaleTimeString()}`)]);
-  show("nodes", status.membership.members.map((member) => nodeCard(member, status)));
+  show("nodes", [...status.membership.members.map((member) => nodeCard(member, status)), ...status.other_nodes.map((it) => otherNodeCard(it, status))]);
   document.getElementById("endpoints").hidden = !status.writer;
   show("serving", servingCards(status));
   const cells = status.sharding?.cells ?? [];
@@ -322,9 +342,9 @@ function showStatus(status) {
   show("shards", cells.length ? shardMap(cells) : []);
   document.getElementById("shards").setAttribute("aria-label", shardMapText(cells));
   document.getElementById("unseen").hidden = !links(status).some((link) => link.state === "out of sight");
-  show("links", status.peers.length ? links(status).map(linkCard) : [tag("li", prose("No peers yet: `synapsectl node add NAME`"))]);
+  show("links", links(status).length ? links(status).map(linkCard) : [tag("li", prose("No peers yet: `synapsectl node add NAME`"))]);
   show("conflicts", conflictFacts(status));
-  show("archive", archiveFacts(status.archive));
+  show("archive", [...archiveFacts(status.archive), ...others(status).filter((it) => it.archive).map(otherArchiveFact)]);
   show("node", nodeFacts(status));
 }
 

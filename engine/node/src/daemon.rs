@@ -20,7 +20,8 @@ use tokio::sync::watch;
 use crate::answer::{NewCells, OpenCopy};
 use crate::audit::Auditor;
 use crate::backups::Backups;
-use crate::status::{Reports, SlotWatch};
+use crate::checks::Checks;
+use crate::status::{Glances, Reports, SlotWatch};
 
 /// A node from its start until it stops, or begins anew as another incarnation.
 #[derive(Debug)]
@@ -43,6 +44,8 @@ pub(crate) struct Daemon {
     /// How far the server's WAL is archived, if it is.
     pub(crate) archived: watch::Sender<synapse_backup_archive::Progress>,
     pub(crate) backups: Backups,
+    pub(crate) checks: Checks,
+    pub(crate) glances: Glances,
     pub(crate) slot: SlotWatch,
     pub(crate) reports: Reports,
     /// A status decodes blocks of journals. One is built at a time, however many ask over HTTP.
@@ -86,6 +89,8 @@ impl Daemon {
             membership,
             archived: watch::Sender::default(),
             backups: Backups::default(),
+            checks: Checks::default(),
+            glances: Glances::default(),
             slot: SlotWatch::default(),
             reports: Reports::default(),
             building: Arc::default(),
@@ -97,6 +102,7 @@ impl Daemon {
         });
         let answers: Arc<dyn Answers> = Arc::clone(&daemon) as _;
         daemon.shared.answered_by(Arc::downgrade(&answers));
+        daemon.membership.answered_by(&daemon);
         daemon.moves.archived_by(Arc::downgrade(&daemon) as _);
         daemon
     }

@@ -22,7 +22,9 @@ mod routes;
 mod shards;
 mod stops;
 mod token;
+mod vacancies;
 mod verify;
+pub(crate) mod via;
 mod writer;
 
 use std::future::IntoFuture;
@@ -66,10 +68,12 @@ fn router(daemon: Arc<Daemon>) -> Router {
     let document = document(&routes());
     let (changes, questions): (Vec<Route>, Vec<Route>) = routes().into_iter().partition(|route| route.changes);
     let serve = |router: Router<Arc<Daemon>>, route: Route| router.route(route.path, route.serves);
-    let changes = changes.into_iter().fold(Router::new(), serve);
+    let forward = || from_fn_with_state(Arc::clone(&daemon), via::forward);
+    let changes = changes.into_iter().fold(Router::new(), serve).layer(forward());
     questions
         .into_iter()
         .fold(Router::new(), serve)
+        .layer(forward())
         .layer(from_fn_with_state(Arc::clone(&daemon), access::question))
         .merge(changes.layer(from_fn_with_state(Arc::clone(&daemon), access::change)))
         .route("/v1/openapi.json", axum::routing::get(async || Json(document)))
@@ -177,6 +181,11 @@ fn of_shards() -> Vec<Route> {
             "/v1/shards/rebalancing",
             "The settings for rebalancing, and its progress",
             moves::rebalancing,
+        ),
+        change(
+            "/v1/cells/restore",
+            "Removes the nodes of a lost cell, and makes the token that restores it",
+            vacancies::vacate,
         ),
         get("/v1/cells/verify", "Whether the cells fit together", moves::verify),
         change("/v1/cells/point", "Makes a restore point of all cells", moves::point),

@@ -7,20 +7,22 @@ use std::time::Duration;
 
 use synapse_engine_context::config::{Config, TlsSection};
 use synapse_engine_context::error::Error;
-use synapse_engine_context::outline::{Database, Outline};
+use synapse_engine_context::outline::Database;
 use synapse_engine_context::sql;
 use synapse_engine_context::state::State;
-use synapse_engine_identity::NodeId;
-use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
+use synapse_engine_membership::{Introduction, JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
 use synapse_engine_setup::Finding;
 use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 
 /// How long a new node looks for a member that answers.
 pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Why a token is not for `synapsed join`.
+pub const ONLY_RESTORES: &str = "this token brings a lost cell back; hint: give it to `synapsed restore`";
+const IS_RESTORED: &str = "SELECT FROM pg_catalog.pg_namespace WHERE nspname = 'synapse_restored'";
 
 /// Where the certificate is that the cluster has issued.
-fn issued(config: &Config) -> Issued {
+pub(crate) fn issued(config: &Config) -> Issued {
     Issued::at(config.node.data_dir.join("certificates"))
 }
 
@@ -130,7 +132,7 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
             "the token is for the cell {cell}; hint: set [node] cell = \"{cell}\""
         )));
     }
-    refuse_collation(config, token).await?;
+    refuse_server(config, token).await?;
     let state = State::load_or_begin(config)?;
     let newcomer = Newcomer {
         node: state.origin(),
@@ -140,19 +142,28 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
     fetched.map_err(|error| Error::Refused(error.to_string()))
 }
 
-/// What a member says of the cluster's nodes, and the name that the token is for. `None` from one of version 0.1.0.
+/// What a member tells the owner of this token. `None` from one of version 0.1.0.
 ///
 /// # Errors
 /// [`Error::Refused`] if no member takes the token.
-pub async fn outline(token: &JoinToken) -> Result<Option<(Outline, Option<NodeId>)>, Error> {
+pub async fn outline(token: &JoinToken) -> Result<Option<Introduction>, Error> {
     let fetched = fetch_outline(token, MEMBER_TIMEOUT).await;
     fetched.map_err(|error| Error::Refused(error.to_string()))
 }
 
-async fn refuse_collation(config: &Config, token: &JoinToken) -> Result<(), Error> {
-    let (dsn, Some((outline, _))) = (&config.postgres.dsn, outline(token).await?) else {
+async fn refuse_server(config: &Config, token: &JoinToken) -> Result<(), Error> {
+    let (dsn, Some(Introduction { outline, vacancy, .. })) = (&config.postgres.dsn, outline(token).await?) else {
         return Ok(());
     };
+    if vacancy.is_some()
+        && sql::open(dsn, "join")
+            .await?
+            .query_opt(IS_RESTORED, &[])
+            .await?
+            .is_none()
+    {
+        return Err(Error::Refused(ONLY_RESTORES.to_owned()));
+    }
     // A service manager may start the server later.
     match async { Database::read(&sql::open(dsn, "join").await?, dsn.database()).await }.await {
         Ok(own) => own

@@ -213,16 +213,16 @@ async fn live(
         tokio::spawn(orphans::run(Arc::clone(applying))),
         tokio::spawn(left_behind::run(Arc::clone(applying))),
         tokio::spawn(sequences::run(Arc::clone(sequences))),
-        tokio::spawn(archive::run(Arc::clone(daemon))),
-        tokio::spawn(crate::nameplate::run(Arc::clone(daemon))),
         tokio::spawn(Arc::clone(membership).run()),
         tokio::spawn(Arc::clone(&daemon.schema).run()),
         tokio::spawn(Arc::clone(&daemon.moves).run()),
+        tokio::spawn(crate::invited::run(Arc::clone(daemon))),
         tokio::spawn(removed::run(Arc::clone(daemon))),
         tokio::spawn(members_table::run(Arc::clone(daemon))),
     ] {
         report_failure(tasks, failed, task);
     }
+    archive_and_check(daemon, tasks, failed);
     match synapse_engine_join::join(shared, membership).await {
         Err(Error::Stopping) => return Ok(()),
         joined => joined?,
@@ -252,6 +252,16 @@ async fn live(
         }
     }
     Ok(())
+}
+
+fn archive_and_check(daemon: &Arc<Daemon>, tasks: &TaskTracker, failed: &tokio::sync::mpsc::Sender<Error>) {
+    for task in [
+        tokio::spawn(archive::run(Arc::clone(daemon))),
+        tokio::spawn(crate::nameplate::run(Arc::clone(daemon))),
+        tokio::spawn(crate::checks::run(Arc::clone(daemon))),
+    ] {
+        report_failure(tasks, failed, task);
+    }
 }
 
 /// Opens the metadata log as soon as the disk has room for it. Returns `None` if the daemon is stopped first.

@@ -1,6 +1,8 @@
 //! What the daemon reports about itself: `GET /v1/status`, and the reasons of `/readyz`.
 
 mod certificates;
+mod databases;
+mod glances;
 mod lag;
 mod memory;
 mod peers;
@@ -12,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use synapse_engine_apply::conflicts::Counts;
 use synapse_engine_context::damage;
 use synapse_engine_context::endpoint_status::EndpointStatus;
@@ -25,9 +27,11 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_membership::View;
 
 use crate::archive::{self, Archived};
+use crate::checks::{self, Checked};
 use crate::daemon::Daemon;
 pub(crate) use certificates::{Certificates, seconds_left};
-pub(crate) use peers::{PeerState, PeerStatus};
+pub(crate) use glances::{Glance, Glances, OtherNode};
+pub(crate) use peers::{PeerState, PeerStatus, all as peers};
 pub(crate) use problems::{MAKE_ROOM, not_ready, unusable};
 pub(crate) use reports::{Reports, report};
 pub(crate) use slot::{SlotWatch, ToArchive};
@@ -73,6 +77,10 @@ pub(crate) struct Status {
     /// What will be blocked if no operator acts.
     pub(crate) warnings: Vec<String>,
     pub(crate) peers: Vec<PeerStatus>,
+    /// The nodes of other cells.
+    pub(crate) other_nodes: Vec<OtherNode>,
+    /// How the scheduled checks have ended.
+    pub(crate) checks: Vec<Checked>,
     /// The same as `GET /v1/members`.
     pub(crate) membership: View,
     /// The problems again, in words that hold no values of rows.
@@ -98,7 +106,7 @@ impl Status {
 }
 
 /// The state of the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
     Starting,
@@ -237,6 +245,8 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         problems,
         warnings,
         peers,
+        other_nodes: Vec::new(),
+        checks: checks::results(daemon),
         membership: daemon.membership.view(),
         problems_without_values,
     }
@@ -259,7 +269,8 @@ fn warnings(
     warnings.extend(problems::of_drained(peers, &drained));
     warnings.extend(problems::reported(orphans.reported));
     warnings.extend(problems::of_displaced(orphans.displaced));
-    warnings.extend(slot.advice().into_iter().map(str::to_owned));
+    warnings.extend(slot.advice());
+    warnings.extend(checks::results(daemon).iter().filter_map(Checked::warning));
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());

@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::messages::{Answer, Fact};
 use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use tokio::sync::mpsc;
 
 use crate::compare::{Comparison, Diff};
-use crate::describe;
+use crate::describe::describe_server;
 
 /// The schema and the roles of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,9 +28,17 @@ impl Snapshot {
     /// # Errors
     /// When the server cannot be read.
     pub async fn take(shared: &Shared, filter: &str) -> Result<Self, Error> {
+        Self::of(&sql::connect(shared, "schema").await?, shared.me.node, filter).await
+    }
+
+    /// That of a server which need not have a daemon. It changes the settings of the session.
+    ///
+    /// # Errors
+    /// When the server cannot be read.
+    pub async fn of(client: &tokio_postgres::Client, node: NodeId, filter: &str) -> Result<Self, Error> {
         let (sender, mut parts) = mpsc::channel(1);
         let mut it = Snapshot {
-            node: shared.me.node,
+            node,
             major: 0,
             facts: Vec::new(),
         };
@@ -40,7 +49,7 @@ impl Snapshot {
                     .extend(facts.into_iter().filter(|fact| fact.object.contains(filter)));
             }
         };
-        let described = async move { describe(shared, &sender).await };
+        let described = async move { describe_server(client, &sender).await };
         tokio::join!(described, collected).0.map(|()| it)
     }
 

@@ -60,6 +60,30 @@ SELECT c.node, c.is_local, c.state,
 COMMENT ON VIEW synapse.replication_status IS 'SynapseDB: up to where in the WAL of each other node this one has '
                                               'applied it, and up to where all others have applied this one';
 
+-- It changes with the load, so it has no WAL.
+CREATE UNLOGGED TABLE IF NOT EXISTS synapse.lags (node text PRIMARY KEY, is_writer boolean NOT NULL, lag_bytes bigint);
+
+DO $$ BEGIN PERFORM synapse.define_view('synapse.cell_status', $view$
+    SELECT m.node, m.node = n.node AS is_local, l.is_writer, l.lag_bytes
+      FROM synapse.node n, synapse.members m
+      LEFT JOIN synapse.lags l ON l.node = m.node AND EXISTS (SELECT FROM synapse.own_stream())
+     WHERE m.state <> 'left'
+$view$); END $$;
+
+-- The databases that no daemon replicates, and that have tables. Another session would be needed to read a catalogue,
+-- but only objects that users have made get files with such numbers.
+CREATE OR REPLACE FUNCTION synapse.other_databases() RETURNS SETOF name
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT datname FROM pg_database d
+     WHERE NOT datistemplate AND datname <> current_database()
+       AND coalesce(shobj_description(d.oid, 'pg_database'), '') NOT LIKE '%synapse: not replicated%'
+       AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = datname AND slot_name ~ '^synapse_')
+       AND EXISTS (SELECT FROM pg_ls_dir('base/' || d.oid, true, false) AS file
+                    WHERE substring(file FROM '^[0-9]+$')::bigint >= 16384)
+     ORDER BY 1
+$$;
+
 CREATE OR REPLACE FUNCTION synapse.check_quorum() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -90,7 +114,7 @@ END $$;
 COMMENT ON FUNCTION synapse.wait_for_peers(interval) IS 'SynapseDB: waits until all other nodes have applied what was '
                                                         'committed here before the call; false if that takes too long';
 
-REVOKE ALL ON FUNCTION synapse.own_stream(), synapse.applied_of(text, bigint) FROM PUBLIC;
+REVOKE ALL ON FUNCTION synapse.own_stream(), synapse.applied_of(text, bigint), synapse.other_databases() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.own_stream(), synapse.applied_of(text, bigint) TO pg_monitor;
-GRANT SELECT ON synapse.cluster_nodes, synapse.replication_status TO pg_monitor;
+GRANT SELECT ON synapse.cluster_nodes, synapse.replication_status, synapse.cell_status TO pg_monitor;
 GRANT EXECUTE ON FUNCTION synapse.check_quorum(), synapse.wait_for_peers(interval) TO PUBLIC;

@@ -14,7 +14,8 @@ BEGIN
               WHERE kind = 'sharded' AND relkind = 'r'
                 AND EXISTS (SELECT FROM synapse.placement WHERE stage IS NOT NULL)
     LOOP
-        EXECUTE format('DELETE FROM ONLY %s c WHERE NOT %s', t.relation, t.served);
+        -- A child has no shard once its parent is deleted.
+        EXECUTE format('DELETE FROM ONLY %s c WHERE (%s) IS NOT TRUE', t.relation, t.served);
     END LOOP;
 
     -- The new nodes get other places, so each must know what the old ones have drawn.
@@ -53,7 +54,10 @@ BEGIN
     CREATE TABLE synapse_restored.state AS
     SELECT current_setting('synapse.point') AS point, n.cell, max_nodes, p.version, serves, v_drawn AS drawn,
            NULL::jsonb AS all_drawn, NULL::text[] AS cells, (SELECT settings FROM synapse.balance) AS balance,
-           (TABLE synapse.declared) AS kinds,
+           (TABLE synapse.declared) AS kinds, (SELECT others FROM synapse.cells) AS others,
+           (SELECT jsonb_object_agg(d.cell, digest) FROM synapse.digests d) AS digests,
+           (SELECT jsonb_agg(it) FROM synapse.commits it WHERE decides) AS decisions,
+           (SELECT jsonb_agg(it) FROM synapse.spares it) AS spares,
            jsonb_build_object('policies', (SELECT jsonb_agg(it) FROM synapse.policies it),
                               'displaced', (SELECT jsonb_agg(it) FROM synapse.displaced it),
                               'rivals', (SELECT jsonb_agg(it) FROM synapse.rivals it),

@@ -60,7 +60,9 @@ pub use parts::{make_way_for_script, parts_in_doubt, roll_back_parts};
 pub use pattern::{InvalidPattern, Pattern, excluded};
 pub use renamed::{FormerNames, former_names};
 pub use renew::renew_guards;
-pub use restored::{POINT, Promoted, Restored, RestoredCell, restore_cells, take_restored};
+pub use restored::{
+    POINT, Promoted, Restored, RestoredCell, Saved, release_restored, restore_cells, save_restored, take_restored,
+};
 pub use role::{backup_script, role_script};
 pub use sequences::{
     Drawn, Looked, align_sequences, bring_back, drawn_sequences, guard_tables, has_writer_sequences, pass_sequences,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio_postgres::{Client, Row};
 
 use crate::{Detach, Discard, Error, Result, detach, roll_back_parts, sql};
@@ -22,6 +22,9 @@ const FOUND: &str = r"SELECT n.cell, serves::text, (
         WHEN pg_get_wal_replay_pause_state() = 'paused' AND pg_last_wal_replay_lsn() > it[2]::pg_lsn
         THEN current_setting('recovery_target_lsn') END::pg_lsn), max_nodes, synapse.has_slot()
     FROM synapse.node n, synapse.present_placement";
+/// Version 0.2.0 has saved no digests.
+const STATE: &str = "SELECT cell, serves::text, max_nodes, drawn::text, coalesce(to_jsonb(it) ->> 'digests', '{}') \
+    FROM synapse_restored.state it";
 const PROMOTE: &str = "SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery()";
 const SHARE: &str = "UPDATE synapse_restored.state SET cells = $1, \
     all_drawn = (SELECT coalesce(jsonb_agg(it), '[]') FROM unnest($2::text[]) AS own, jsonb_array_elements(own::jsonb) AS it)";
@@ -40,6 +43,21 @@ pub struct Restored {
     pub obstacles: Vec<String>,
     /// Whether the servers are ready for their daemons now.
     pub done: bool,
+}
+
+/// What [`save_restored`] has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    /// The server's cell.
+    pub cell: String,
+    /// A bit for each shard.
+    pub serves: String,
+    /// What the new cluster needs as `max-nodes`.
+    pub max_nodes: i32,
+    /// How far the sequences were used, as JSON.
+    pub drawn: String,
+    /// Its digest for each other cell, as JSON.
+    pub digests: String,
 }
 
 /// What is known of servers that were promoted already.
@@ -88,7 +106,50 @@ pub async fn restore_cells(servers: &mut [Client], promoted: Promoted, confirm: 
     if !plan.obstacles.is_empty() {
         return Ok(plan);
     }
-    save(servers, &plan.cells).await.map_err(doing())?;
+    let mut all = Vec::new();
+    for (server, cell) in servers.iter().zip(&plan.cells) {
+        all.push(save_restored(server, &cell.point).await?);
+    }
+    let (cells, drawn): (Vec<_>, Vec<_>) = all.into_iter().map(|it| (it.cell, it.drawn)).unzip();
+    for server in servers {
+        release_restored(server, &cells, &drawn).await?;
+    }
+    Ok(Restored { done: true, ..plan })
+}
+
+/// Ends the move of a promoted server, rolls back what is still prepared, and saves what its next daemon needs. `point` says
+/// what it was restored to.
+///
+/// # Errors
+/// PostgreSQL's own.
+pub async fn save_restored(server: &Client, point: &str) -> Result<Saved> {
+    let saved = async {
+        server.batch_execute(SETTINGS).await?;
+        if !server.query_one(KIND, &[]).await?.get::<_, bool>(1) {
+            roll_back_parts(server).await?;
+            let name = "SELECT set_config('synapse.point', $1, false)";
+            server.execute(name, &[&point]).await?;
+            server.batch_execute(sql::RESTORED).await?;
+        }
+        server.query_one(STATE, &[]).await
+    };
+    let row = saved.await.map_err(Error::doing("prepare a restored server"))?;
+    Ok(Saved {
+        cell: row.get(0),
+        serves: row.get(1),
+        max_nodes: row.get(2),
+        drawn: row.get(3),
+        digests: row.get(4),
+    })
+}
+
+/// Tells a saved server the cells of its cluster and what each has drawn, and removes the old node from it.
+///
+/// # Errors
+/// PostgreSQL's own, and those of [`detach`].
+pub async fn release_restored(server: &mut Client, cells: &[String], drawn: &[String]) -> Result<()> {
+    let doing = || Error::doing("prepare a restored server");
+    server.execute(SHARE, &[&cells, &drawn]).await.map_err(doing())?;
     let request = Detach {
         slot: None,
         // They are saved.
@@ -97,11 +158,8 @@ pub async fn restore_cells(servers: &mut [Client], promoted: Promoted, confirm: 
             displaced: true,
         },
     };
-    for server in servers {
-        detach(server, &request).await?;
-        server.batch_execute(RESUME).await.map_err(doing())?;
-    }
-    Ok(Restored { done: true, ..plan })
+    detach(server, &request).await?;
+    server.batch_execute(RESUME).await.map_err(doing())
 }
 
 /// The counterpart, for a daemon that has recorded its node and its cell.
@@ -116,28 +174,6 @@ pub async fn take_restored(client: &Client) -> Result<()> {
             .batch_execute("SELECT synapse.take_restored()")
             .await
             .map_err(doing())?;
-    }
-    Ok(())
-}
-
-async fn save(servers: &[Client], cells: &[RestoredCell]) -> std::result::Result<(), tokio_postgres::Error> {
-    let mut drawn: Vec<String> = Vec::new();
-    for (server, cell) in servers.iter().zip(cells) {
-        if !cell.is_saved {
-            roll_back_parts(server).await?;
-            server
-                .execute("SELECT set_config('synapse.point', $1, false)", &[&cell.point])
-                .await?;
-            server.batch_execute(sql::RESTORED).await?;
-        }
-        let own = server
-            .query_one("SELECT drawn::text FROM synapse_restored.state", &[])
-            .await?;
-        drawn.push(own.try_get(0)?);
-    }
-    let names = Vec::from_iter(cells.iter().map(|it| &it.cell));
-    for server in servers {
-        server.execute(SHARE, &[&names, &drawn]).await?;
     }
     Ok(())
 }

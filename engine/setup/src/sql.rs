@@ -165,7 +165,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
     synapse.carry, synapse.inherit_turn, synapse.pause_triggers, synapse.pause_domain_checks, \
-    synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
+    synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.used_ids, synapse.other_databases, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
     synapse.is_unique, synapse.skip_own_ids, synapse.known_skips, synapse.note_skips, \
     synapse.lend, synapse.want_spares, synapse.await_spares, synapse.place_spares, synapse.plan_recalls, \

@@ -12,12 +12,14 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
+use synapse_engine_membership::{give_up_vacancy, is_vacant};
 use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_twophase::Host;
 use synapse_wal_retry::{Schedule, poll};
 use tokio_postgres::types::Type;
 
+use crate::audit::BROADCAST_LOCK;
 use crate::commits::Branches;
 use crate::error::Error;
 use crate::messages::OfWriter;
@@ -188,6 +190,9 @@ impl Roster {
         if !confirm || !obstacles.is_empty() {
             return Ok(CellPlan::of(obstacles));
         }
+        give_up_vacancy(&self.node.membership, cell)
+            .await
+            .map_err(Error::value)?;
         self.replace_added(&added).await?;
         self.balancer.change(|balance| balance.forget(cell)).await?;
         tracing::info!(%cell, "a cell was removed: it no longer follows the schema and the reference tables");
@@ -217,13 +222,27 @@ impl Roster {
         Ok(Vec::from_iter((left != ShardSet::EMPTY).then(obstacle)))
     }
 
+    /// In `main`: from now on changes of all cells wait for a cell that is being restored, also if it had been forgotten.
+    pub(crate) async fn keep(&self, cell: CellName) -> Result<(), Error> {
+        let _alone = self.changing.lock().await;
+        let mut added = self.read_added().await?;
+        if self.node.shared.cell().is_main() && added.insert(cell) {
+            // It is rolled back when it is dropped.
+            let holder = self.node.session().await?;
+            holder.batch_execute(&format!("BEGIN; {BROADCAST_LOCK}")).await?;
+            self.replace_added(&added).await?;
+        }
+        Ok(())
+    }
+
     /// Otherwise each change of all cells would wait for one whose last node was removed.
     pub(crate) async fn forget_ended_cells(&self) -> Result<(), Error> {
         let node = &self.node;
         let agreed = node.membership.state().unwrap_or_default();
         if node.shared.cell().is_main() && agreed.cells().any(|(cell, _)| node.has_ended(cell)) {
             let added = self.read_added().await?;
-            for cell in added.into_iter().filter(|cell| node.has_ended(*cell)) {
+            let is_gone = |cell: &CellName| agreed.members(*cell).count() == 0 && !is_vacant(&agreed, *cell);
+            for cell in added.into_iter().filter(|cell| node.has_ended(*cell) && is_gone(cell)) {
                 self.remove(cell, true).await?;
             }
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, advisory};
 use synapse_engine_writer::read_placement;
 use synapse_shard_map::{Placement, ShardSet};
+use tokio_postgres::Client;
 
 use crate::adding::Roster;
 use crate::error::Error;
@@ -22,7 +23,7 @@ use crate::writers::Writers;
 /// How long reading all rows may take.
 pub const AUDIT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The lock that a change of all cells holds (broadcast.sql). A prepared branch has it too.
-const BROADCAST_LOCK: &str = concat!("SELECT pg_advisory_xact_lock(", advisory!(lock broadcast), ")");
+pub(crate) const BROADCAST_LOCK: &str = concat!("SELECT pg_advisory_xact_lock(", advisory!(lock broadcast), ")");
 /// Each table with a query, whose answer is null if there is nothing to say.
 const QUERIES: &str = "SELECT relation::text, kind = 'reference', CASE kind \
     WHEN 'reference' THEN format('SELECT concat(count(*), '' '', sum(hashtextextended(concat(t.*) COLLATE \"C\", 1))) FROM ONLY %s t', relation) \
@@ -42,7 +43,7 @@ pub struct Audit {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Contents {
     placement: Placement,
-    digests: BTreeMap<String, String>,
+    pub(crate) digests: BTreeMap<String, String>,
     /// How many rows of other shards each table has.
     strays: BTreeMap<String, String>,
 }
@@ -54,11 +55,15 @@ impl Contents {
         if !is_first && !node.shared.cell().is_main() {
             session.batch_execute(BROADCAST_LOCK).await?;
         }
+        Self::of(&session, is_first).await
+    }
+
+    pub(crate) async fn of(session: &Client, is_first: bool) -> Result<Contents, Error> {
         session
             .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await?;
         let mut contents = Contents {
-            placement: read_placement(&session).await?,
+            placement: read_placement(session).await?,
             digests: BTreeMap::new(),
             strays: BTreeMap::new(),
         };
@@ -71,6 +76,7 @@ impl Contents {
             };
             all.extend(answer.map(|answer| (name, answer)));
         }
+        session.batch_execute("COMMIT").await?;
         Ok(contents)
     }
 }
@@ -128,7 +134,8 @@ fn differences(all: &[Contents]) -> Vec<String> {
         (twice - moving, "several cells serve"),
         (ShardSet::ALL - served - moving, "no cell serves"),
     ] {
-        let finding = || format!("{whose} the shards {shards}; hint: `synapsectl cell list` shows each cell's");
+        let finding =
+            || format!("{whose} the shards {shards}; hint: `synapsectl cell list --shards` shows each cell's");
         findings.extend((shards != ShardSet::EMPTY).then(finding));
     }
     findings

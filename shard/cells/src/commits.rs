@@ -5,7 +5,7 @@ mod host;
 mod member;
 mod pause;
 mod reader;
-mod redo;
+pub(crate) mod redo;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,7 @@ use store::Store;
 
 pub(crate) use carrier::offer_carriers;
 pub(crate) use member::{admit_here, open_here};
+pub(crate) use reader::PIECE_BYTES;
 
 /// A branch that has lost its endpoint keeps its locks for up to twice this time.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(500);

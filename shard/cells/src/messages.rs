@@ -108,4 +108,10 @@ pub(crate) enum OfWriter {
     Spares(Vec<(String, Option<SpareId>)>),
     /// `Vec<Returned>`, to `main`.
     Recall(Vec<Recall<String>>),
+    /// `Neighbour`: what it has to do with this lost cell. `main` keeps that among the added ones.
+    Neighbour(CellName),
+    /// `(Snapshot, BTreeMap<String, String>)`: its schema, and a digest of each reference table.
+    Model,
+    /// `Usage`.
+    Usage,
 }

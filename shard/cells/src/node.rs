@@ -167,7 +167,7 @@ impl Node {
         holder.ok_or(Error::NoWriter)
     }
 
-    /// No name of a cell is used twice, so one without members stays so.
+    /// A cell without members has no prepared branch. It comes back only from its archive, and brings none.
     pub(crate) fn has_ended(&self, cell: CellName) -> bool {
         let agreed = self.membership.state();
         agreed.is_some_and(|agreed| {

@@ -5,6 +5,7 @@
 pub(crate) mod archive;
 mod digests;
 pub(crate) mod hold;
+pub(crate) mod notes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -19,7 +20,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_twophase::{Id, Point, mark_all};
 use synapse_wal_retry::Failures;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::adding::Roster;
 use crate::error::Error;
@@ -29,6 +30,7 @@ use crate::points::hold::WriterStep;
 use crate::writers::{ASK_TIMEOUT, Writers};
 
 const POINT_INTERVAL: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_secs(5);
 /// How long distributed transactions wait for a point.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 /// An attempt fails if it meets a switch of shards, or a busy node.
@@ -74,22 +76,35 @@ pub(crate) struct PointMaker<'a> {
 }
 
 impl<'a> PointMaker<'a> {
+    /// A restore needs a point that names its cells and their archives. So one is made soon for new ones.
     pub(crate) async fn run(self) {
         let (mut failures, mut has_made_one) = (Failures::to("make a restore point of all cells"), false);
+        let (mut last, mut named) = (Instant::now(), None);
         loop {
-            sleep(POINT_INTERVAL).await;
-            let why = match self.roster.added(false).await.is_ok_and(|added| added.len() == 1) {
-                true => None,
-                false => match self.make(None).await {
-                    Ok(None) => has_made_one.then_some(Error::NoArchive(CellName::MAIN)),
-                    outcome => {
-                        has_made_one |= outcome.is_ok();
-                        outcome.err()
-                    }
-                },
+            sleep(SOON).await;
+            let Ok(cells) = self.roster.added(false).await else {
+                continue;
             };
-            failures.note(why.as_ref().map_or(Ok(()), Err));
-            *self.points.failure.lock().expect(UNPOISONED) = why.map(|error| error.to_string());
+            let writers = Vec::from_iter(cells.iter().map(|cell| self.writers.node.writer_of(*cell).ok()));
+            let is_due = last.elapsed() >= POINT_INTERVAL;
+            if !is_due && named.as_ref() == Some(&writers) {
+                continue;
+            }
+            let why = match self.make(None).await {
+                Ok(None) => has_made_one.then_some(Error::NoArchive(CellName::MAIN)),
+                outcome => {
+                    has_made_one |= outcome.is_ok();
+                    outcome.err()
+                }
+            };
+            if why.is_none() {
+                named = Some(writers);
+            }
+            if is_due {
+                last = Instant::now();
+                failures.note(why.as_ref().map_or(Ok(()), Err));
+                *self.points.failure.lock().expect(UNPOISONED) = why.map(|error| error.to_string());
+            }
         }
     }
 

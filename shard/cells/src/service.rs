@@ -41,6 +41,7 @@ impl Moves {
     pub fn new(shared: Arc<Shared>, membership: Arc<Membership>, writer: Arc<Writer>) -> Arc<Self> {
         let writers = Arc::new(Writers::new(Arc::new(Node::new(shared, membership, writer))));
         writers.node.membership.answered_by(&writers);
+        writers.node.membership.described_by(Arc::downgrade(&writers) as _);
         writers.node.writer.branches.kept_by(Arc::downgrade(&writers) as _);
         writers.node.writer.loans.made_by(Arc::downgrade(&writers) as _);
         Arc::new(Moves {

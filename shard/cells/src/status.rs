@@ -6,6 +6,7 @@ use synapse_engine_identity::{CellName, NodeId};
 use synapse_shard_map::{Placement, ShardSet};
 
 use crate::rebalance::balance::Rebalancing;
+use crate::usage::Usage;
 
 /// All cells, as a node has heard of them in the last seconds.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -51,6 +52,9 @@ pub struct Cell {
     pub moving: Option<Moving>,
     /// How far that has come.
     pub progress: Progress,
+    /// Its size and load. Only `/v1/cells` has them, because they take a moment.
+    #[serde(default)]
+    pub usage: Option<Usage>,
 }
 
 /// A move, in one of its two cells.

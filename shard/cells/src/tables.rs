@@ -5,11 +5,11 @@ pub(crate) mod decoder;
 pub(crate) mod rows;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use synapse_engine_context::shared::Shared;
-use synapse_engine_context::tables::{TableCatalog, exclusions};
-use synapse_engine_setup::TABLE_VERSION;
+use synapse_engine_context::tables::{TableCatalog, TableIds, exclusions};
+use synapse_engine_setup::{Pattern, TABLE_VERSION};
 use synapse_engine_statements::Subset;
 use synapse_shard_map::ShardSet;
 use tokio_postgres::{Client, Row};
@@ -58,10 +58,14 @@ impl Tables {
     }
 
     /// The sharded and reference tables with all their rows, as the open transaction has made them.
-    pub(crate) async fn of_transaction(shared: &Shared, session: &Client) -> Result<Self, Error> {
+    pub(crate) async fn of_transaction(
+        excluded: &[Pattern],
+        numbers: &Mutex<TableIds>,
+        session: &Client,
+    ) -> Result<Self, Error> {
         session.batch_execute("RESET ROLE; SET LOCAL search_path = pg_catalog; SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on").await?;
-        let catalog = synapse_engine_setup::catalog_of(session, None, &exclusions(shared)).await?;
-        let mut tables = Self::of(session, &TableCatalog::new(catalog, &shared.numbers), ShardSet::ALL, "").await?;
+        let catalog = synapse_engine_setup::catalog_of(session, None, excluded).await?;
+        let mut tables = Self::of(session, &TableCatalog::new(catalog, numbers), ShardSet::ALL, "").await?;
         tables.0.values_mut().for_each(|table| table.has_parent = None);
         Ok(tables)
     }

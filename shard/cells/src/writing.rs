@@ -25,6 +25,8 @@ use crate::policies::{self, PolicyFollower};
 use crate::rebalance::Rebalancer;
 use crate::rebalance::settings::Balancer;
 use crate::service::RECOVER_INTERVAL;
+use crate::usage::Usage;
+use crate::vacancy::{self, Neighbour};
 use crate::writers::Writers;
 
 /// What lives as long as one term.
@@ -127,6 +129,12 @@ impl Writing {
             OfWriter::Candidate(main, references) => {
                 Response::of(&candidate::obstacles(&self.branches, main, &references).await?)
             }
+            OfWriter::Neighbour(lost) => {
+                roster.keep(lost).await?;
+                Response::of(&Neighbour::of(&self.branches, lost).await?)
+            }
+            OfWriter::Model => Response::of(&vacancy::model(&self.branches).await?),
+            OfWriter::Usage => Response::of(&Usage::of(node).await?),
             OfWriter::Passwords => Response::of(&candidate::passwords(node).await?),
             OfWriter::Follow(batch) => Response::of(&candidate::follow(&self.branches, &batch).await?),
             OfWriter::Compare(theirs, filter) => {

@@ -107,6 +107,17 @@ impl Placement {
         Ok(self.with(self.serves, Some((new, stage))))
     }
 
+    /// Without the move that waits for a lost cell, whose archive may know nothing of it. A source takes back what it has
+    /// given, and a target discards. `None` if no move waits for that cell.
+    #[must_use]
+    pub fn without(&self, lost: CellName) -> Option<Self> {
+        match self.moving? {
+            (shard_move, Stage::Given) if shard_move.target == lost => Some(self.with(self.holds(), None)),
+            (shard_move, Stage::Receiving) if shard_move.id.source == lost => Some(self.step(Some(Stage::Discarding))),
+            (_, Stage::Sending | Stage::Closed | Stage::Given | Stage::Receiving | Stage::Discarding) => None,
+        }
+    }
+
     /// With its move at the next stage, or ended.
     pub(crate) fn step(&self, next: Option<Stage>) -> Self {
         use Stage::{Closed, Discarding, Given, Receiving, Sending};

@@ -16,8 +16,8 @@ use crate::exit::{Exit, Failure};
 
 /// Put rows back as they were at a moment, in the running cluster; without --confirm only print the plan
 ///
-/// It restores a server from the archives into a scratch directory, reads the old rows there, and removes it. Rows that were
-/// inserted since stay. Triggers fire, and constraints hold, as for any write.
+/// It restores a server from the archives into a scratch directory, reads the old rows there, and removes it. For a sharded table
+/// it does so for each cell in turn. Rows that were inserted since stay. Triggers fire, and constraints hold, as for any write.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The table, with or without its schema. One that others inherit from is named as 'ONLY parent'
@@ -49,9 +49,9 @@ pub(crate) struct Restore {
     /// The file with the key that they are encrypted with [default: that of --config]
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Use the archive in this folder of the store [default: that of the writer at that time]
+    /// Use the archive in this folder of the store [default: that of the writer at that time]. Repeat it for several cells
     #[arg(long, value_name = "NAME")]
-    folder: Option<String>,
+    folder: Vec<String>,
     /// A directory with room for the whole server
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     scratch: PathBuf,
@@ -126,7 +126,7 @@ impl Restore {
         };
         let archives = Archives {
             key_file: self.key_file.clone().or(own.and_then(|it| it.0.key_file)),
-            folder: self.folder.clone(),
+            folders: self.folder.clone(),
             programs: self.pg_bin.clone(),
             store,
         };

@@ -5,19 +5,28 @@ use serde::Serialize;
 use serde_json::Value;
 use synapse_bin_console::columns::{aligned, row};
 
+use super::Nodes;
 use super::order::{Limits, Order, Role, Stage};
 use crate::api::Reach;
+use crate::cells::Way;
 use crate::exit::{Exit, Failure};
 use crate::writer::Overview;
 
-#[derive(Serialize)]
-pub(super) struct Plan {
+/// That of all cells.
+#[derive(Default, Serialize)]
+pub(super) struct Plans {
     steps: Vec<Step>,
     pub(super) obstacles: Vec<String>,
     #[serde(skip)]
+    pub(super) cells: Vec<(Way, Plan)>,
+}
+
+/// That of one cell.
+pub(super) struct Plan {
+    steps: Vec<Step>,
+    obstacles: Vec<String>,
     pub(super) stages: Vec<Stage>,
     /// The nodes that could be the writer.
-    #[serde(skip)]
     fit: Vec<String>,
 }
 
@@ -33,12 +42,66 @@ struct Step {
     unfit: Option<String>,
 }
 
-impl Plan {
-    pub(super) fn make(reach: &Reach, only: &[String], order: &Order) -> anyhow::Result<Plan> {
-        let (overview, mut obstacles) = look(reach, &[])?;
-        if let Some(node) = only.iter().find(|node| !overview.nodes.contains_key(*node)) {
+impl Plans {
+    /// `main` comes last, because every client needs it.
+    pub(super) fn make(reach: &Reach, Nodes { only, cells, order }: &Nodes) -> anyhow::Result<Plans> {
+        let (mut ways, mut all) = (cells.ways(reach)?, Plans::default());
+        let has = |way: &Way, node: &String| way.nodes.iter().any(|it| it.as_str() == node);
+        if let Some(node) = only.iter().find(|node| !ways.iter().any(|way| has(way, node))) {
             return Err(Failure::new(Exit::Usage, format!("{node} is no member")).into());
         }
+        ways.retain(|way| only.is_empty() || only.iter().any(|node| has(way, node)));
+        ways.sort_by_key(|way| way.cell.is_main());
+        let are_several = ways.len() > 1;
+        for way in ways {
+            let (mut plan, before) = (
+                Plan::make(&way.reach, only, order)?,
+                all.steps.last().map_or(0, |it| it.batch),
+            );
+            all.steps.extend(plan.steps.drain(..).map(|it| Step {
+                batch: before + it.batch,
+                ..it
+            }));
+            let place = if are_several {
+                format!("in cell {}: ", way.cell)
+            } else {
+                String::new()
+            };
+            all.obstacles
+                .extend(plan.obstacles.drain(..).map(|it| format!("{place}{it}")));
+            all.cells.push((way, plan));
+        }
+        Ok(all)
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut rows = vec![row(["STEP", "NODE", "SYNAPSED", "POSTGRESQL", "NOTE"])];
+        for it in &self.steps {
+            let takes_over = |stage: &Stage| matches!(stage, Stage::Switchover { to, .. } if *to == it.node);
+            rows.push(row([
+                &it.batch.to_string(),
+                &it.node,
+                &it.version,
+                &it.pg_version,
+                &match &it.unfit {
+                    _ if it.writer => "the writer; it hands over first".to_owned(),
+                    Some(why) => format!("cannot write: {why}"),
+                    None if self.cells.iter().flat_map(|(_, plan)| &plan.stages).any(takes_over) => {
+                        "the next writer, and the canary".to_owned()
+                    }
+                    None => "-".to_owned(),
+                },
+            ]));
+        }
+        self.obstacles
+            .iter()
+            .fold(aligned(&rows), |text, obstacle| text + "IN THE WAY: " + obstacle + "\n")
+    }
+}
+
+impl Plan {
+    fn make(reach: &Reach, only: &[String], order: &Order) -> anyhow::Result<Plan> {
+        let (overview, mut obstacles) = look(reach, &[])?;
         let (mut fit, mut chosen) = (Vec::new(), Vec::new());
         for (node, it) in &overview.nodes {
             let Some(it) = it else { continue };
@@ -79,28 +142,6 @@ impl Plan {
         obstacles.extend(self.fit.iter().filter(|node| !drained.contains(node)).filter_map(unfit));
         ensure!(obstacles.is_empty(), obstacles.join("; "));
         Ok(())
-    }
-
-    pub(super) fn text(&self) -> String {
-        let mut rows = vec![row(["STEP", "NODE", "SYNAPSED", "POSTGRESQL", "NOTE"])];
-        for it in &self.steps {
-            let takes_over = |stage: &Stage| matches!(stage, Stage::Switchover { to, .. } if *to == it.node);
-            rows.push(row([
-                &it.batch.to_string(),
-                &it.node,
-                &it.version,
-                &it.pg_version,
-                &match &it.unfit {
-                    _ if it.writer => "the writer; it hands over first".to_owned(),
-                    Some(why) => format!("cannot write: {why}"),
-                    None if self.stages.iter().any(takes_over) => "the next writer, and the canary".to_owned(),
-                    None => "-".to_owned(),
-                },
-            ]));
-        }
-        self.obstacles
-            .iter()
-            .fold(aligned(&rows), |text, obstacle| text + "IN THE WAY: " + obstacle + "\n")
     }
 }
 

@@ -49,7 +49,9 @@ struct Report {
 }
 
 pub(super) async fn run(options: Verify, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-    let Verify { tables, resume, repair } = options;
+    let Verify {
+        tables, resume, repair, ..
+    } = options;
     let (after, confirm) = (resume.as_ref().map(|token| &token.after), repair.confirm);
     let wanted = json!({ "tables": tables, "from": repair.from, "by_policy": repair.by_policy, "confirm": confirm,
         "after": after, "follow": true });

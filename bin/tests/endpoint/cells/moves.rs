@@ -50,7 +50,7 @@ async fn shards_move_under_load_and_both_cells_together_equal_one_server() {
         has(&moved, &format!("Cell {to} serves the shards {shards}."));
     }
     shop.goes_on(&cluster).await;
-    let list = cluster.ctl("b2", &["cell", "list"]).await;
+    let list = cluster.ctl("b2", &["cell", "list", "--shards"]).await;
     has(&list, "32-95,128-255\n");
     has(&list, "0-31,96-127\n");
     let sizes = cluster.ctl("n1", &["shard", "list"]).await;
@@ -74,7 +74,7 @@ async fn evens_and_drains(cluster: &Cluster, shop: &mut Shop) {
         ("cell drain c --confirm", "there is no cell c"),
         ("cell drain main --confirm", "no cell can take shard"),
         ("cell drain b --confirm", "as evenly as they can be"),
-        ("cell list", " 0-255\n"),
+        ("cell list --shards", " 0-255\n"),
         ("cell set b --capacity 100 --confirm", "exit 0"),
         ("shard rebalance", "as evenly as they can be"),
     ] {

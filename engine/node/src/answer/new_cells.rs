@@ -68,8 +68,8 @@ impl NewCells {
         let client = sql::connect(shared, "copy").await?;
         if client.query_one(IS_ADDED, &[&cell.as_str()]).await?.try_get(0)? {
             return Err(Error::Refused(format!(
-                "the cell {cell} was added earlier, and none of its nodes has its rows now; hint: restore the cluster, \
-                 or run `synapsectl cell remove {cell}` if that cell had no shards"
+                "the cell {cell} was added earlier, and none of its nodes has its rows now; hint: run \
+                 `synapsectl cell restore {cell}`, or `synapsectl cell remove {cell}` if that cell had no shards"
             )));
         }
         schema::dump(shared).await

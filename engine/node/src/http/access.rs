@@ -90,10 +90,12 @@ pub(super) async fn change(
 ) -> Result<Response, Failure> {
     let needed = needed(request.uri().path(), true);
     let mut act = admit(&daemon, &mut request, needed).await?;
+    let via = super::via::named(&request).map(|(node, _)| ("via".to_owned(), Value::from(node)));
     let (head, body) = request.into_parts();
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(Failure::usage)?;
     let mut fields: Map<String, Value> = serde_json::from_slice(&body).unwrap_or_default();
     fields.retain(|name, value| !value.is_null() && RECORDED.split(' ').any(|it| it == name));
+    fields.extend(via);
     act.detail = fields.into();
     let log = daemon.auditor.log.clone();
     let recorded = log.record(act.clone()).await;

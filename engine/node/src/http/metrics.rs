@@ -16,6 +16,7 @@ use synapse_shard_endpoint::Endpoint;
 
 use super::queries::built;
 use crate::archive::Archived;
+use crate::checks::{Check, Checked};
 use crate::daemon::Daemon;
 use crate::status::{Certificates, Orphans, PeerState, Status, seconds_left};
 
@@ -60,6 +61,7 @@ fn render(daemon: &Daemon, status: &Status) -> String {
     }
     page.certificates(&status.certificates, endpoint);
     page.clocks(status);
+    page.checks(&status.checks);
     let help = "Transactions of an origin that were applied";
     let applied = counters.applied_by_origin();
     page.labelled(telemetry::APPLIED_TRANSACTIONS, help, "origin", applied);
@@ -226,6 +228,25 @@ impl Page {
         let (help, peers) = ("Whether the link from a peer is up (1)", status.peers.iter());
         let up = peers.map(|peer| (&peer.node, u8::from(peer.state != PeerState::Connecting)));
         self.labelled(telemetry::LINK_UP, help, "peer", up);
+    }
+
+    fn checks(&mut self, all: &[Checked]) {
+        let help = "Whether the last scheduled comparison has found a difference (1)";
+        self.single(telemetry::ROWS_DIFFER, help, u8::from(all.iter().any(|it| it.differs)));
+        let help = "Whether the last scheduled check has failed for another reason (1)";
+        let has_failed = |check| {
+            all.iter()
+                .any(|it| it.check == check && it.failure.is_some() && !it.differs)
+        };
+        let failed = [Check::Verify, Check::Restore].map(|check| (check, u8::from(has_failed(check))));
+        self.labelled(telemetry::CHECK_FAILED, help, "check", failed);
+        let ages = all.iter().map(|it| (it.check, it.age().as_secs()));
+        self.labelled(
+            telemetry::CHECK_AGE_SECONDS,
+            "Age of the last scheduled check",
+            "check",
+            ages,
+        );
     }
 
     fn members(&mut self, view: &View) {

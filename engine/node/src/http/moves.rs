@@ -139,7 +139,7 @@ pub(crate) async fn settle(
 }
 
 pub(crate) async fn cells(daemon: Arc<Daemon>) -> Json<Vec<Cell>> {
-    Json(daemon.moves.cells().await)
+    Json(daemon.moves.cells_with_usage().await)
 }
 
 pub(crate) async fn begin(daemon: Arc<Daemon>, request: MoveRequest) -> Result<Json<Plan>, Failure> {
@@ -228,7 +228,7 @@ pub(super) async fn lost_with(daemon: &Daemon, nodes: &BTreeSet<NodeId>) -> Opti
     let others = daemon.moves.cells().await.into_iter().filter(|it| !ends(it.name));
     let served = others.filter_map(|it| it.shards?.parse().ok());
     let lost = served.fold(synapse_shard_map::ShardSet::ALL, |lost, served| lost - served);
-    (lost.count() > 0).then(|| format!("cell {cell} would end, and no other cell serves the shards {lost}"))
+    (lost.count() > 0).then(|| format!("cell {cell} would end, and no other cell serves the shards {lost}. `synapsectl cell restore {cell}` brings it back instead"))
 }
 
 pub(crate) async fn point(

@@ -27,8 +27,9 @@ pub(crate) async fn healthz(_: Arc<Daemon>) -> &'static str {
 }
 
 pub(crate) async fn status(daemon: Arc<Daemon>) -> Json<Status> {
-    let mut reports = daemon.reports.fresh(&daemon.shared).await;
+    let (mut reports, others) = tokio::join!(daemon.reports.fresh(&daemon.shared), daemon.glances.fresh(&daemon));
     let mut status = built(daemon).await;
+    status.other_nodes = others;
     for peer in &mut status.peers {
         peer.problems = reports.remove(&peer.node).unwrap_or_default();
     }

@@ -38,8 +38,13 @@ enum Form {
 pub(super) async fn verify(daemon: Arc<Daemon>, query: Vec<(String, String)>) -> Result<Response, Failure> {
     let (wanted, form) = read(query)?;
     let (tell, events) = Tell::channel();
-    let work: Work<bool> =
-        Box::pin(async move { unless_stopped(&daemon, verify::verify(&daemon.shared, &wanted, &tell)).await });
+    let work: Work<bool> = Box::pin(async move {
+        let equal = unless_stopped(&daemon, verify::verify(&daemon.shared, &wanted, &tell)).await?;
+        if equal && let Err(error) = crate::checks::repeat_failed_comparison(&daemon).await {
+            tracing::warn!(%error, "the scheduled comparison is not repeated before its time");
+        }
+        Ok(equal)
+    });
     match form {
         Form::Followed => Ok(followed(work, events, |equal| json!({ "equal": equal }))),
         Form::Whole => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use synapse_engine_context::messages::Beat;
 use synapse_engine_context::peer::{Peer, Stop};
 use synapse_engine_context::shared::Shared;
@@ -77,7 +77,7 @@ impl PeerStatus {
 }
 
 /// The state of the link over which its transactions come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum PeerState {
     Connected,
@@ -108,7 +108,7 @@ struct Seen {
 }
 
 /// All peers by name, then the addresses at which no node has answered.
-pub(super) fn all(shared: &Shared, health: &BTreeMap<NodeId, Health>) -> Vec<PeerStatus> {
+pub(crate) fn all(shared: &Shared, health: &BTreeMap<NodeId, Health>) -> Vec<PeerStatus> {
     let known = known(shared);
     let state = shared.state();
     let (seen, silent) = {

@@ -13,6 +13,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
+use super::databases::OtherDatabases;
+
 /// The least time between two readings.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A reading that is older than this is not shown as long as a new one may come.
@@ -43,7 +45,7 @@ struct Seen {
 struct Reading {
     slot: Option<SlotState>,
     archive: ToArchive,
-    advice: Vec<&'static str>,
+    advice: Vec<String>,
 }
 
 /// The server's side of archiving. A receiver that cannot store hears nothing of it.
@@ -90,18 +92,20 @@ impl SlotWatch {
     }
 
     /// What an operator should know of the database.
-    pub(crate) fn advice(&self) -> Vec<&'static str> {
+    pub(crate) fn advice(&self) -> Vec<String> {
         self.seen.borrow().reading.advice.clone()
     }
 
     /// Reads the slot when asked, until the daemon stops.
     pub(crate) async fn run(&self, shared: &Arc<Shared>) {
-        let mut client = None;
+        let (mut client, mut databases) = (None, OtherDatabases::default());
         let mut failures = Failures::to("read the state of the replication slot").if_lasting();
         let reading = async {
             loop {
                 self.seen.send_modify(|seen| seen.asking_since = Some(Instant::now()));
-                let reading = failures.note(look(shared, &mut client).await).unwrap_or_default();
+                let reading = failures
+                    .note(look(shared, &mut client, &mut databases).await)
+                    .unwrap_or_default();
                 self.seen.send_replace(Seen {
                     at: Some(Instant::now()),
                     asking_since: None,
@@ -115,7 +119,7 @@ impl SlotWatch {
     }
 }
 
-async fn look(shared: &Shared, client: &mut Option<Client>) -> Result<Reading, Error> {
+async fn look(shared: &Shared, client: &mut Option<Client>, databases: &mut OtherDatabases) -> Result<Reading, Error> {
     let connected = match client.take() {
         Some(connected) => connected,
         None => sql::connect(shared, "status").await?,
@@ -128,7 +132,13 @@ async fn look(shared: &Shared, client: &mut Option<Client>) -> Result<Reading, E
         },
         None => ToArchive::default(),
     };
-    let advice = synapse_engine_setup::advice(&connected).await?;
+    let mut advice = Vec::from_iter(
+        synapse_engine_setup::advice(&connected)
+            .await?
+            .into_iter()
+            .map(str::to_owned),
+    );
+    advice.extend(databases.warning(&connected).await?);
     *client = Some(connected);
     Ok(Reading { slot, archive, advice })
 }

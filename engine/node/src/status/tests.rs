@@ -84,6 +84,8 @@ fn sample() -> Status {
         problems: Vec::new(),
         warnings: Vec::new(),
         peers: vec![peer()],
+        other_nodes: Vec::new(),
+        checks: Vec::new(),
         membership: View {
             cell: synapse_engine_identity::CellName::MAIN,
             other_cells: BTreeMap::new(),

@@ -22,6 +22,22 @@ CREATE OR REPLACE FUNCTION synapse.mark_point(p_target text) RETURNS pg_lsn
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT pg_current_xact_id(); SELECT pg_create_restore_point(p_target) $$;
 
+-- For a cell that comes back alone: how far this one knows the sequences to be used. The place -1 is that of the
+-- numbers which main has lent.
+CREATE OR REPLACE FUNCTION synapse.used_ids() RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (SELECT coalesce(jsonb_agg(it), '[]')
+              FROM (SELECT * FROM synapse.known_drawn() WHERE place >= 0
+                    UNION ALL SELECT sequence::text, -1, upto FROM synapse.borrowed
+                    UNION ALL SELECT name, -1, upto FROM synapse.spares
+                    UNION ALL
+                    SELECT sequence::regclass::text, -1, (sign * synapse.taken(c, start, writers_end, false))::bigint
+                      FROM synapse.counting c WHERE used AND NOT cycle AND NOT synapse.is_main()) AS it
+             WHERE upto IS NOT NULL);
+END $$;
+
 -- The node's first start takes what restored.sql has saved.
 CREATE OR REPLACE FUNCTION synapse.take_restored() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

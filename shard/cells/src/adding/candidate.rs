@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_identity::NodeId;
-use synapse_engine_schema::{Difference, Snapshot};
+use synapse_engine_schema::{Diff, Difference, Snapshot};
 use synapse_shard_twophase::Host;
 use tokio_postgres::types::Type;
 
@@ -28,14 +28,7 @@ pub(crate) async fn obstacles(
     let node = &*branches.node;
     let mut obstacles = unfitness(node, &branches.tenure).await?;
     let diff = main.compare(Snapshot::take(&node.shared, "").await?);
-    let me = node.shared.me.node;
-    let differences = Vec::from_iter(diff.differences.iter().filter_map(|difference| say(me, difference)));
-    if !differences.is_empty() {
-        let more = differences
-            .len()
-            .checked_sub(NAMED_MAX + 1)
-            .map(|rest| format!("{} more", rest + 1));
-        let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
+    if let Some(named) = differences(node.shared.me.node, &diff) {
         obstacles.push(format!(
             "its schema is not that of main: {named}; hint: make the missing changes there, with synapse.cell. A cell whose empty servers join with `synapsed join --admin-dsn` begins with that schema"
         ));
@@ -50,6 +43,17 @@ pub(crate) async fn obstacles(
         obstacles.push(row.try_get(0)?);
     }
     Ok(obstacles)
+}
+
+/// What `me` lacks, or has otherwise, in words.
+pub(crate) fn differences(me: NodeId, diff: &Diff) -> Option<String> {
+    let all = Vec::from_iter(diff.differences.iter().filter_map(|difference| say(me, difference)));
+    let more = all
+        .len()
+        .checked_sub(NAMED_MAX + 1)
+        .map(|rest| format!("{} more", rest + 1));
+    let named = Vec::from_iter(all.into_iter().take(NAMED_MAX).chain(more));
+    (!named.is_empty()).then(|| named.join("; "))
 }
 
 /// `None` for a kind that it will be given, and for a role of its own.

@@ -25,7 +25,7 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A WAL sender that is asked for an answer and stays silent for so long counts as hung. It may have to read a large transaction
 /// back from its disk.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-pub(super) const PIECE_BYTES: usize = 128 << 10;
+pub(crate) const PIECE_BYTES: usize = 128 << 10;
 /// A row is stored whole. As text a much larger one would exceed what the server can allocate.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The prefix of the messages of `synapse.follow`.

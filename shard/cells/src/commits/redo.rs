@@ -1,6 +1,12 @@
 //! Commits a branch from its stored rows, on a server that has not prepared it.
 
+use std::sync::Mutex;
+
+use futures_util::future::BoxFuture;
 use synapse_engine_context::parts::{self, CARRIED};
+use synapse_engine_context::sql::WITHOUT_TRIGGERS;
+use synapse_engine_context::tables::{TableIds, exclusions};
+use synapse_engine_setup::Pattern;
 use synapse_shard_control::Answer;
 use synapse_shard_map::ShardSet;
 use synapse_shard_twophase::{CommitKind, Host, Id, PreparedBranch};
@@ -10,7 +16,6 @@ use tokio_postgres::types::Type;
 
 use crate::commits::{Branches, member};
 use crate::error::Error;
-use crate::node::Node;
 use crate::placement;
 use crate::tables::changes::Place;
 use crate::tables::decoder::Decoder;
@@ -20,7 +25,8 @@ use crate::tables::{Tables, rows};
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
 const TAKE: &str = "DELETE FROM synapse.parts WHERE (id, piece) = ($1, $2) RETURNING changes";
 /// Notes the commit as the prepared branch has, for the cell's digest.
-const NOTE: &str = "INSERT INTO synapse.commits VALUES ($1, $2, false) ON CONFLICT DO NOTHING";
+const NOTE: &str = "INSERT INTO synapse.commits SELECT id, decider, false FROM synapse.parts WHERE id = $1 LIMIT 1 ON CONFLICT DO NOTHING";
+const OWN_KEY: &str = "INSERT INTO synapse.ddl_key (digest) VALUES (sha256($1)) ON CONFLICT (only_row) DO UPDATE SET digest = excluded.digest";
 /// The schema of version 0.2.0 lacks the function.
 const CAN_PAUSE: &str = "SELECT WHERE to_regproc('synapse.pause_triggers') IS NOT NULL";
 const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
@@ -36,7 +42,12 @@ impl Branches {
                 .execute_typed(sql, &[(&&node.shared.schema.key[..], Type::BYTEA)])
                 .await?;
         }
-        if !write(node, &session, branch).await? {
+        let writer = Writer {
+            key: &node.shared.schema.key,
+            excluded: &exclusions(&node.shared),
+            numbers: &node.shared.numbers,
+        };
+        if !write(&writer, &session, branch.id).await? {
             return Ok(());
         }
         match branch.kind {
@@ -84,19 +95,45 @@ impl Branches {
     }
 }
 
+/// Commits branches from their stored rows on a restored server, which has no daemon. The session is a superuser's, and
+/// they are no longer prepared. Those that have ended are passed.
+///
+/// # Errors
+/// What the server says. None is committed then.
+pub fn commit_stored<'a>(session: &'a Client, ids: &'a [Id]) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let (key, numbers) = (rand::random::<[u8; 32]>(), Mutex::default());
+        let writer = Writer {
+            key: &key,
+            excluded: &[],
+            numbers: &numbers,
+        };
+        session.batch_execute(&format!("{WITHOUT_TRIGGERS}; BEGIN")).await?;
+        session.execute_typed(OWN_KEY, &[(&&key[..], Type::BYTEA)]).await?;
+        for id in ids {
+            write(&writer, session, *id).await?;
+        }
+        Ok(session.batch_execute("COMMIT").await?)
+    })
+}
+
+/// What writing a branch needs of a daemon.
+struct Writer<'a> {
+    key: &'a [u8],
+    excluded: &'a [Pattern],
+    numbers: &'a Mutex<TableIds>,
+}
+
 /// In the session's open transaction. Returns false if the branch has ended.
-async fn write(node: &Node, session: &Client, branch: PreparedBranch) -> Result<bool, Error> {
-    let (Id(id), deciding_cell) = (branch.id, branch.deciding_cell.as_str());
+async fn write(writer: &Writer<'_>, session: &Client, Id(id): Id) -> Result<bool, Error> {
     let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
     if pieces.is_empty() {
         return Ok(false);
     }
-    session
-        .execute_typed(NOTE, &[(&id, Type::INT8), (&deciding_cell, Type::TEXT)])
-        .await?;
+    session.execute_typed(NOTE, &[(&id, Type::INT8)]).await?;
     let serves = placement::served(session).await?;
     let mut redo = Redo {
-        node,
+        writer,
         session,
         serves,
         can_pause: !session.query_typed(CAN_PAUSE, &[]).await?.is_empty(),
@@ -117,7 +154,7 @@ async fn write(node: &Node, session: &Client, branch: PreparedBranch) -> Result<
 }
 
 struct Redo<'a> {
-    node: &'a Node,
+    writer: &'a Writer<'a>,
     session: &'a Client,
     serves: ShardSet,
     can_pause: bool,
@@ -132,10 +169,7 @@ impl Redo<'_> {
             self.flush().await?;
             (self.tables, self.decoder) = (None, Decoder::new(self.serves));
             let batch = str::from_utf8(logical.content).map_err(Error::value)?;
-            let parameters = [
-                (&batch as _, Type::TEXT),
-                (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
-            ];
+            let parameters = [(&batch as _, Type::TEXT), (&self.writer.key as _, Type::BYTEA)];
             self.session
                 .batch_execute("RESET enable_seqscan; RESET enable_hashjoin; RESET enable_mergejoin")
                 .await?;
@@ -146,7 +180,7 @@ impl Redo<'_> {
         }
         let tables = match self.tables.take() {
             Some(tables) => tables,
-            None => Tables::of_transaction(&self.node.shared, self.session).await?,
+            None => Tables::of_transaction(self.writer.excluded, self.writer.numbers, self.session).await?,
         };
         let is_known = self
             .decoder
@@ -180,10 +214,7 @@ impl Redo<'_> {
     }
 
     async fn pause_triggers(&self, paused: Option<&str>) -> Result<Option<String>, Error> {
-        let parameters = [
-            (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
-            (&paused as _, Type::TEXT),
-        ];
+        let parameters = [(&self.writer.key as _, Type::BYTEA), (&paused as _, Type::TEXT)];
         Ok(self.session.query_typed_one(PAUSE, &parameters).await?.try_get(0)?)
     }
 }

@@ -15,7 +15,8 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::service::Moves;
 use crate::status::{Cell, Moving, Progress};
-use crate::writers::SCAN_TIMEOUT;
+use crate::usage::Usage;
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT};
 
 /// A new cell gets all reference tables.
 const ADD_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -36,6 +37,7 @@ impl Moves {
                 shards: placement.map(|placement| placement.serves.to_string()),
                 moving: placement.as_ref().and_then(Moving::of),
                 progress: status.map(|(_, progress)| progress).unwrap_or_default(),
+                usage: None,
             }
         };
         let only = || Cell {
@@ -47,6 +49,7 @@ impl Moves {
             shards: Some(ShardSet::ALL.to_string()),
             moving: None,
             progress: Progress::default(),
+            usage: None,
         };
         Box::pin(async move {
             if !self.writers.has_cells() {
@@ -61,6 +64,19 @@ impl Moves {
             }
             cells
         })
+    }
+
+    /// The same with each cell's size and load.
+    pub fn cells_with_usage(&self) -> BoxFuture<'_, Vec<Cell>> {
+        let measure = async |cell: Cell| {
+            let usage = match cell.error {
+                None if self.has_cells() => self.writers.ask(cell.name, OfWriter::Usage, ASK_TIMEOUT).await.ok(),
+                None => Usage::of(&self.writers.node).await.ok(),
+                Some(_) => None,
+            };
+            Cell { usage, ..cell }
+        };
+        Box::pin(async move { join_all(self.cells().await.into_iter().map(measure)).await })
     }
 
     /// Gives each shard that another cell serves its cell and its size there.

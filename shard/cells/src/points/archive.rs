@@ -18,6 +18,13 @@ use crate::points::RestorePoint;
 use crate::writers::{ASK_TIMEOUT, in_cell};
 
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(90);
+/// Behind the point, a message tells a restore in which files it finds the later [notes](crate::WalNotes). Only a commit has it
+/// flushed soon.
+const FILES: &str = "SELECT pg_logical_emit_message(false, $1, json_build_object('serves', serves, \
+        'commits', pg_relation_filenode('synapse.commits')::int8, 'past_commits', pg_relation_filenode('synapse.past_commits')::int8, \
+        'parts', pg_relation_filenode('synapse.parts')::int8, 'placement', pg_relation_filenode('synapse.placement')::int8, \
+        'voided', pg_relation_filenode('synapse.voided')::int8)::text)::text \
+    FROM pg_current_xact_id(), synapse.present_placement";
 
 /// Why an archive has failed.
 pub type ArchiveError = Box<dyn std::error::Error + Send + Sync>;
@@ -57,8 +64,9 @@ pub(crate) async fn step(node: &Node, step: MemberStep) -> Result<Response, Erro
         }
         MemberStep::Mark(position, target) => {
             members::catch_up(node, position).await?;
-            let sql = "SELECT synapse.mark_point($1)::text";
-            let end: String = node.value(sql, &[(&target, Type::TEXT)]).await?;
+            node.rows("SELECT FROM synapse.mark_point($1)", &[(&target, Type::TEXT)])
+                .await?;
+            let end: String = node.value(FILES, &[(&target, Type::TEXT)]).await?;
             Response::of(&end.parse::<Lsn>().map_err(Error::value)?.0)
         }
         MemberStep::Archive(end) => Response::of(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),

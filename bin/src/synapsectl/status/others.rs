@@ -1,0 +1,58 @@
+//! The nodes of other cells, in `status`.
+
+use serde::Deserialize;
+use synapse_bin_console::columns::{bytes, row, seconds, table};
+
+#[derive(Deserialize)]
+pub(super) struct OtherNode {
+    node: String,
+    cell: String,
+    status: Option<Glance>,
+}
+
+#[derive(Deserialize)]
+struct Glance {
+    state: String,
+    is_writer: bool,
+    problems: Vec<String>,
+    links: Vec<Link>,
+    archive: Option<Archive>,
+}
+
+#[derive(Deserialize)]
+struct Link {
+    lag_bytes: u64,
+}
+
+#[derive(Deserialize)]
+struct Archive {
+    lag_bytes: u64,
+    backup_age_seconds: Option<f64>,
+}
+
+pub(super) fn text(all: &[OtherNode]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let line = |OtherNode { node, cell, status }: &OtherNode| {
+        let Some(it) = status else {
+            return row([cell, node, "no answer"]);
+        };
+        let state = format!("{}{}", it.state, if it.is_writer { ", writer" } else { "" });
+        let lag = bytes(it.links.iter().map(|link| link.lag_bytes).max().unwrap_or(0));
+        let archive = it.archive.as_ref();
+        let behind = archive.map_or_else(|| "-".to_owned(), |it| format!("{} behind", bytes(it.lag_bytes)));
+        let backup = archive.and_then(|it| it.backup_age_seconds);
+        let backup = backup.map_or_else(|| "none".to_owned(), |age| format!("{} old", seconds(age)));
+        row([cell, node, &state, &lag, &behind, &backup])
+    };
+    let problems = all.iter().flat_map(|it| {
+        let problems = it.status.iter().flat_map(|status| &status.problems);
+        problems.map(|problem| format!("    on {}: {problem}\n", it.node))
+    });
+    let nodes = table(
+        ["CELL", "NODE", "STATE", "LAG", "ARCHIVE", "BACKUP"],
+        all.iter().map(line),
+    );
+    format!("\n{nodes}{}", String::from_iter(problems))
+}

@@ -1,0 +1,117 @@
+//! Reads the old rows: from one server, or from one of each cell in turn.
+
+use std::pin::pin;
+
+use anyhow::{Context, ensure};
+use futures_util::{SinkExt, StreamExt};
+use tokio_postgres::Client;
+
+use super::{COLUMNS, SETTINGS, Source, connect};
+use crate::partial::{Share, is_endpoint, require_all_old_rows, share};
+use crate::scratch::{Scratch, Scratches};
+use crate::survey::require_fit;
+
+/// The last column is the condition that a row is no stray of a move.
+const CELL: &str = "SELECT synapse.own_cell(), synapse.served()::text, (SELECT coalesce(jsonb_object_agg(cell, digest), '{}')::text FROM synapse.digests), \
+    synapse.spell_served(nspname, relname) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass($1)";
+
+/// The server that is read next.
+pub(super) struct Old {
+    client: Client,
+    is_endpoint: bool,
+    scratch: Option<Scratch>,
+    /// The other cells, and the role and database.
+    rest: Option<(Scratches, String, String)>,
+}
+
+/// Which rows.
+pub(super) struct Wanted<'a> {
+    pub(super) name: &'a str,
+    /// That name, perhaps with `ONLY`.
+    pub(super) table: &'a str,
+    /// The columns.
+    pub(super) list: &'a str,
+    pub(super) condition: &'a str,
+}
+
+impl Old {
+    pub(super) async fn open(source: &Source, (user, database): (&str, &str)) -> anyhow::Result<Old> {
+        let (client, scratch, rest) = match source {
+            Source::Server(dsn) => (connect(dsn).await?, None, None),
+            Source::Archives { archives, at, scratch } => {
+                let mut all = Scratches::plan(archives, *at, scratch).await?;
+                let are_cells = all.are_cells();
+                let (first, client) = all.next((user, database)).await?.context("there is no archive")?;
+                (
+                    client,
+                    Some(first),
+                    are_cells.then(|| (all, user.to_owned(), database.to_owned())),
+                )
+            }
+        };
+        client
+            .batch_execute(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {SETTINGS}"))
+            .await?;
+        let is_endpoint = match source {
+            Source::Server(dsn) => is_endpoint(dsn).await?,
+            Source::Archives { .. } => false,
+        };
+        Ok(Old {
+            client,
+            is_endpoint,
+            scratch,
+            rest,
+        })
+    }
+
+    /// Those that the table had.
+    pub(super) async fn columns(&mut self, name: &str) -> anyhow::Result<Vec<String>> {
+        let rows = self.client.query(COLUMNS, &[&name]).await?;
+        ensure!(!rows.is_empty(), "there was no table {name} at that moment");
+        Ok(rows.iter().map(|it| it.get(0)).collect())
+    }
+
+    /// Copies the rows into a table of `work`, and returns their number.
+    pub(super) async fn copy(mut self, wanted: &Wanted<'_>, work: &Client, into: &str) -> anyhow::Result<u64> {
+        let Some((mut rest, user, database)) = self.rest.take() else {
+            require_all_old_rows(&self.client, self.is_endpoint, wanted.name).await?;
+            return self.copy_here(wanted, None, work, into).await;
+        };
+        if share(&self.client, self.is_endpoint, wanted.name).await? != Share::Part {
+            return self.copy_here(wanted, None, work, into).await;
+        }
+        let (mut count, mut cells) = (0, Vec::<[String; 3]>::new());
+        loop {
+            let cell = self.client.query_one(CELL, &[&wanted.name]).await?;
+            count += self.copy_here(wanted, cell.get(3), work, into).await?;
+            cells.push([0, 1, 2].map(|at| cell.get(at)));
+            drop(self.scratch.take());
+            let Some((scratch, client)) = rest.next((&user, &database)).await? else {
+                return require_fit(cells.iter().map(|it| it.each_ref().map(String::as_str))).map(|()| count);
+            };
+            client.batch_execute(&format!("BEGIN READ ONLY; {SETTINGS}")).await?;
+            (self.scratch, self.client) = (Some(scratch), client);
+        }
+    }
+
+    async fn copy_here(
+        &self,
+        wanted: &Wanted<'_>,
+        served: Option<&str>,
+        work: &Client,
+        into: &str,
+    ) -> anyhow::Result<u64> {
+        let Wanted {
+            table, list, condition, ..
+        } = wanted;
+        let mut query = format!("SELECT {list} FROM {table} WHERE (\n{condition}\n)");
+        if let Some(served) = served {
+            query += &format!(" AND (tableoid, ctid) IN (SELECT tableoid, ctid FROM {table} c WHERE {served})");
+        }
+        let rows = self.client.copy_out(&format!("COPY ({query}) TO STDOUT")).await;
+        let rows = rows.context("cannot read the old rows")?;
+        let mut sink = pin!(work.copy_in(&format!("COPY {into} FROM STDIN")).await?);
+        sink.send_all(&mut pin!(rows.fuse())).await?;
+        Ok(sink.finish().await?)
+    }
+}
