@@ -155,7 +155,7 @@ async fn rows_are_not_restored_from_a_server_that_has_only_a_part_of_their_table
         ("accounts", &main, &plain, "may lack rows of public.accounts"),
         ("accounts", &b, &plain, "may lack rows of public.accounts"),
         ("accounts", &plain, &main, "other cells serve some of its shards"),
-        ("accounts", &plain, &endpoint, "other cells serve some of its shards"),
+        ("accounts", &plain, &endpoint, "exit 0: 0 old rows of public.accounts"),
         ("jobs", &b, &main, "may lack rows of public.jobs"),
         ("jobs", &main, &endpoint, "exit 0: 1 old rows of public.jobs"),
     ] {
