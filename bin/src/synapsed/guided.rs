@@ -159,6 +159,7 @@ impl Restore {
                 store: self.store,
                 key_file: self.key_file,
                 folders: self.folder,
+                cluster: wanted.cluster.as_ref().map(ToString::to_string),
                 programs: self.pg_bin,
             };
             let until = self

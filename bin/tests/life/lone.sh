@@ -4,12 +4,14 @@ ask "$(admin 1 postgres)" 'CREATE DATABASE app'
 sql 1 "CREATE ROLE shop; CREATE ROLE clerk LOGIN PASSWORD 'secret' IN ROLE shop; ALTER DATABASE app OWNER TO shop; SET ROLE shop;
   CREATE TABLE pgbench_accounts (aid int PRIMARY KEY, abalance int); INSERT INTO pgbench_accounts SELECT n * 50, 0 FROM generate_series(1, 2000) AS n;
   CREATE TABLE price (id serial PRIMARY KEY, cents int); CREATE TABLE note (aid int, line int, body text, tags text[], PRIMARY KEY (aid, line));
+  CREATE FUNCTION is_priced(int) RETURNS bool LANGUAGE sql AS 'SELECT EXISTS (SELECT FROM price WHERE id = \$1)';
+  CREATE TABLE login (aid int PRIMARY KEY, name text UNIQUE);
   INSERT INTO note SELECT n, 1, E'it''s \\\\ ' || n, '{a,NULL}' FROM generate_series(1, 1200) AS n"
 daemon 1 adopt --admin-dsn "$(admin 1)" --base-port "$(port 1)" --archive "$STORE" --confirm
 restart_when_asked 1
 ready 1
 anywhere 1 2 >address
-ctl 1 table shard note --by aid --confirm
+ctl 1 table shard note login --by aid --confirm
 open_bank
 server 2 "$OLD"
 daemon 2 join --token "$(ctl 1 node add b1 --cell b --quiet)" --admin-dsn "$(admin 2)" --base-port "$(port 2)"
@@ -30,6 +32,9 @@ bank 'UPDATE note SET body = NULL, tags = $${}$$ WHERE aid % 2 = 0; DELETE FROM 
 back() { ctl 1 table restore "$@" --scratch "$HOME" --pg-bin "$OLD"; }
 says 'name the writer port of an endpoint' back note --at "$before" --where true --dsn "$(admin 1)"
 says 'leave out --changed-until' back note --at "$before" --where true --dsn "$(endpoint 1)" --changed-until "$before"
+for other in 'aid IN (SELECT min(aid) FROM note)' 'is_priced(aid)'; do
+  soon says 'can look at no other row' back note --at "$before" --where "$other" --dsn "$(endpoint 1)"
+done
 soon says '1200 old rows*400 were updated, 400 were inserted' back note --at "$before" --where true --dsn "$(endpoint 2)" --confirm
 is "$good" notes
 
@@ -38,16 +43,18 @@ lose_with_moves() {
   transfers_go_on
   kill -STOP $transferring
   until_archived 1 2
-  before=$(sql "$1" 'SELECT clock_timestamp()')
-  until_archived 1 2
   stop_archiving "$1"
+  bank "UPDATE note SET body = 'late' WHERE aid = $(sql "$2" "SELECT min(aid) FROM note WHERE synapse.shard_of(aid) BETWEEN ${6/-/ AND }")"
+  good=$(notes)
   ctl "$2" shard move "$5" --to "$4" --confirm
   ctl "$2" shard move "$6" --to "$3" --confirm
   bank 'INSERT INTO price (cents) VALUES (5)'
+  until_archived "$2"
   lose "$1"
   soon ctl "$2" cell restore "$3" --confirm --quiet
   restoring "$1" --token "$(ctl "$2" cell restore "$3" --confirm --quiet)"
-  says "other cells serve the shards $5 by now*has got the shards $6 since" synapsed --config "n$1.toml" "${arguments[@]}"
+  says "other cells serve the shards $5 by now*has got the shards $6 since*--cell $4 --shards $6" synapsed --config "n$1.toml" "${arguments[@]}"
+  before=$({ synapsed --config "n$1.toml" "${arguments[@]}" || true; } | sed -n "s/^afterwards.*--at '\(.*\)'/\1/p")
   says 'reference table public.price has other rows' synapsed --config "n$1.toml" "${arguments[@]}" --confirm
   sql "$2" 'COPY price TO STDOUT' | sql "$1" 'SET session_replication_role = replica; DELETE FROM price; COPY price FROM STDIN'
   daemon "$1" "${arguments[@]}" --confirm
@@ -55,7 +62,7 @@ lose_with_moves() {
   soon bank 'SELECT count(*) FROM entry'
   is t bank 'SELECT count(*) < 2000 FROM pgbench_accounts'
   for table in pgbench_accounts entry note; do
-    back $table --at "$before" --where "synapse.shard_of(aid) BETWEEN ${6/-/ AND }" --dsn "$(endpoint "$2")" --confirm
+    back $table --at "$before" --where true --cell "$4" --shards "$6" --dsn "$(endpoint "$2")" --confirm
   done
   is "$good" notes
   kill -CONT $transferring
@@ -83,3 +90,39 @@ sums_up
 is "$good" notes
 transfers_go_on
 sums_up
+
+# The restored cluster is lost too. A unique value has gone from b to main, and only main has archived that.
+kill -STOP $transferring
+bank "INSERT INTO login VALUES ($(sql 2 'SELECT max(aid) FROM pgbench_accounts'), 'ann')"
+has_point 1 2
+until_archived 1 2
+stop_archiving 2
+bank "DELETE FROM login WHERE aid = $(sql 2 'SELECT aid FROM login')"
+bank "INSERT INTO login VALUES ($(sql 1 'SELECT max(aid) FROM pgbench_accounts'), 'ann')"
+until_archived 1
+grep -Fxf <(bank 'SELECT ticket FROM entry') archived >kept
+lose 1 2
+# A rehearsal has archived into this store, and has later points.
+for cell in 1:main 2:b; do
+  restoring "${cell%:*}" --cell "${cell#*:}" --target-time "$moment" --cluster drill
+  daemon "${cell%:*}" "${arguments[@]}" --confirm
+done
+ready 1 2
+has_point 1 2
+lose 1 2
+restoring 1
+says 'the archives of the clusters app, drill' synapsed --config n1.toml "${arguments[@]}"
+first=$(find archive -maxdepth 1 -name 'n1-*' -printf '%f\n' | sort | sed -n 2p)
+says "main  $first " synapsed --config n1.toml "${arguments[@]}" --folder "$first"
+for cell in 1:main 2:b; do
+  restoring "${cell%:*}" --cell "${cell#*:}" --cluster app
+  daemon "${cell%:*}" "${arguments[@]}" --confirm
+done
+ready 1 2
+sums_up
+has_transfers kept
+soon says 'the cells do not fit together' ctl 1 status
+says 'login*ann' ctl 2 cell verify
+bank "DELETE FROM login WHERE aid = $(sql 2 'SELECT aid FROM login')"
+ctl 2 cell verify
+soon is 0 metric 1 synapse_rows_differ

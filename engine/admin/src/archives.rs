@@ -1,5 +1,6 @@
 //! Chooses among the archives of a cluster's nodes.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use synapse_backup_catalog::target::{Moment, Side, Target};
 use synapse_backup_restore::{Options, Restore, Starting, command, programs_of};
 use synapse_backup_store::{KeyFile, Store, StoreUrl};
 use synapse_bin_console::Progress;
+use synapse_engine_identity::CellName;
 use synapse_engine_node::Nameplate;
 
 use crate::draft::below;
@@ -25,6 +27,8 @@ pub struct Archives {
     pub key_file: Option<PathBuf>,
     /// The folders to use, each in place of that of its cell's writer.
     pub folders: Vec<String>,
+    /// The cluster that is meant, if the store has the archives of several.
+    pub cluster: Option<String>,
     /// The directory of PostgreSQL's programs, if it is not a usual one.
     pub programs: Option<PathBuf>,
 }
@@ -38,10 +42,10 @@ pub(crate) struct Chosen {
 }
 
 impl Archives {
-    /// What the nodes have left beside their archives.
+    /// What the nodes of one cluster have left beside their archives. A rehearsal may have archived into the same store.
     pub(crate) async fn nameplates(&self) -> anyhow::Result<Vec<Nameplate>> {
         let all = Nameplate::all(&self.open(&self.store).await?).await;
-        let all = all.map_err(anyhow::Error::msg)?;
+        let mut all = all.map_err(anyhow::Error::msg)?;
         if let Some(folder) = self
             .folders
             .iter()
@@ -49,7 +53,30 @@ impl Archives {
         {
             bail!("{} has no folder {folder}, but:{}", self.store, listed(&all));
         }
+        let named = all
+            .iter()
+            .filter(|it| self.folders.is_empty() || self.folders.contains(&it.folder));
+        let mut clusters = BTreeSet::from_iter(named.map(|it| it.outline.cluster.to_string()));
+        if self.cluster.as_ref().is_some_and(|it| clusters.contains(it)) {
+            clusters.retain(|it| Some(it) == self.cluster.as_ref());
+        }
+        anyhow::ensure!(
+            clusters.len() <= 1,
+            "{} has the archives of the clusters {}; hint: name one with --cluster, or its archives with --folder:{}",
+            self.store,
+            Vec::from_iter(clusters).join(", "),
+            listed(&all)
+        );
+        all.retain(|it| clusters.contains(&it.outline.cluster.to_string()));
         Ok(all)
+    }
+
+    /// That of one cell, whatever the others have.
+    pub(crate) async fn choose_in(&self, cell: CellName, at: Moment, options: Options) -> anyhow::Result<Chosen> {
+        let mut all = self.nameplates().await?;
+        all.retain(|it| it.cell == cell.as_str());
+        anyhow::ensure!(!all.is_empty(), "{} has no archive of cell {cell}", self.store);
+        self.choose_among(all, Some(at), options).await
     }
 
     /// That of `main`, or the one that was named. Without a restore point nothing is known of other cells.

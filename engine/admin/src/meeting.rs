@@ -88,7 +88,7 @@ impl Meeting {
                 break;
             } else if missing != said {
                 narrate(&format!(
-                    "waits until these cells are restored too: {}; run this command on another machine for each, with --cell",
+                    "waits until these cells are restored too: {}; run this command on another machine for each, with --cell. If one waits already, its target or its --cluster differs",
                     listed(&missing)
                 ));
                 said = missing;

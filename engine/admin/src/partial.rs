@@ -77,7 +77,10 @@ pub(crate) async fn require_all_old_rows(old: &Client, is_endpoint: bool, table:
     let any_row = format!("SELECT FROM {table} LIMIT 1");
     let (is_whole, hint) = match share(old, is_endpoint, table).await? {
         Share::All | Share::Routed => return Ok(()),
-        Share::Part => (false, "give --at a moment after the first restore point of all cells"),
+        Share::Part => (
+            false,
+            "leave --from out, and give --at a moment after the first restore point of all cells",
+        ),
         Share::AllOrNone => (
             old.query_opt(&any_row, &[]).await?.is_some(),
             "unsharded tables are in the cell main, so use a server of that",

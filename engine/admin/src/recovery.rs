@@ -83,7 +83,7 @@ struct Shown<'a> {
 impl Recovery {
     /// # Errors
     /// If no archive reaches that moment, or the latest one.
-    pub async fn look(archives: Archives, until: &Until, whom: Whom, directory: &Path) -> anyhow::Result<Recovery> {
+    pub async fn look(mut archives: Archives, until: &Until, whom: Whom, directory: &Path) -> anyhow::Result<Recovery> {
         let directory = std::path::absolute(directory)?;
         let options = Options {
             action: Action::Promote,
@@ -91,7 +91,10 @@ impl Recovery {
             ..Options::new(Target::Latest, directory.clone())
         };
         let (cell, chosen, company) = match whom {
-            Whom::Lost(token) => look_alone(&archives, until, token, &options).await?,
+            Whom::Lost(token) => {
+                archives.cluster = Some(token.cluster.to_string());
+                look_alone(&archives, until, token, &options).await?
+            }
             Whom::Cell(cell) => match Survey::take(&archives, (until, None), &options).await? {
                 Some(survey) => {
                     let Stops(all) = survey.stops(&archives, &options).await?;
@@ -136,6 +139,13 @@ impl Recovery {
         let mut plan = self.chosen.restore.plan().clone();
         if self.written().is_some() {
             plan.obstacles.clear();
+        }
+        // This command restores into no directory that has files.
+        for obstacle in plan.obstacles.iter_mut().filter(|it| it.contains("--delta")) {
+            *obstacle = format!(
+                "{} is not empty; hint: stop its server and empty it, or name another --pgdata",
+                self.directory.display()
+            );
         }
         plan
     }

@@ -11,6 +11,7 @@ use synapse_engine_setup::{release_restored, save_restored};
 use synapse_shard_cells::{Noted, Vacancy};
 use synapse_shard_map::ShardSet;
 use synapse_shard_twophase::{Cut, Id, Note, Unmet};
+use synapse_wal_types::PgTimestamp;
 use tokio_postgres::Client;
 
 use crate::archives::Chosen;
@@ -39,6 +40,8 @@ pub(crate) struct Rejoin {
     moved_out: Option<String>,
     /// Those that it has got later. It serves them without rows.
     moved_in: Option<String>,
+    /// Where the rows are of the shards that it has got later, the earliest first.
+    given: Vec<Given>,
     #[serde(skip)]
     pub(crate) commits: Vec<Id>,
     #[serde(skip)]
@@ -54,6 +57,31 @@ struct Half {
     xid: u32,
     time: String,
     lacking: CellName,
+}
+
+/// Shards that another cell has given it.
+#[derive(Clone, Debug, Serialize)]
+struct Given {
+    /// The last moment at which that cell had them.
+    at: String,
+    cell: CellName,
+    shards: String,
+}
+
+impl Given {
+    fn of(unmet: &Unmet, noted: &Noted, served: ShardSet) -> Option<Given> {
+        let switch = noted
+            .serves
+            .array_windows()
+            .find(|[_, after]| after.0 == unmet.position);
+        let [(_, before), (_, after)] = *switch?;
+        let (shards, (_, time)) = ((before - after) & served, noted.commits.get(&unmet.position)?);
+        (shards != ShardSet::EMPTY).then(|| Given {
+            at: Moment(PgTimestamp::from_unix_micros(time.unix_micros() - 1)).to_string(),
+            cell: unmet.cell,
+            shards: shards.to_string(),
+        })
+    }
 }
 
 impl Rejoin {
@@ -87,6 +115,12 @@ impl Rejoin {
         let halves = halves
             .filter_map(|it| Half::of(it, survey.cells.get(&it.cell)?))
             .collect();
+        let moves = unmet
+            .iter()
+            .filter(|it| matches!(it.note, Note::Moved(..)) && it.lacking == cell);
+        let of = |it: &Unmet| Given::of(it, survey.cells.get(&it.cell)?.noted.as_ref()?, vacancy.shards);
+        let mut given = Vec::from_iter(moves.filter_map(of));
+        given.sort_by(|one, other| one.at.cmp(&other.at));
         let Surveyed { chosen, noted } = survey.cells.remove(&cell).context("no restore point has this cell")?;
         let had = noted
             .and_then(|it| it.serves.last().map(|it| it.1))
@@ -99,6 +133,7 @@ impl Rejoin {
             cell,
             last_commit,
             halves,
+            given,
             commits,
             vacancy,
         };
@@ -184,7 +219,13 @@ impl fmt::Display for Rejoin {
         if let Some(shards) = &self.moved_in {
             writeln!(
                 f,
-                "MOVED       it has got the shards {shards} since, and serves them WITHOUT ROWS; hint: afterwards run `synapsectl table restore --at '{last}'` for each sharded table"
+                "MOVED       it has got the shards {shards} since, and serves them WITHOUT ROWS"
+            )?;
+        }
+        for Given { at, cell, shards } in &self.given {
+            writeln!(
+                f,
+                "afterwards  for each sharded table: synapsectl table restore TABLE --where true --cell {cell} --shards {shards} --at '{at}'"
             )?;
         }
         Ok(())

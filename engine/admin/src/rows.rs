@@ -11,6 +11,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use serde::Serialize;
 use synapse_backup_catalog::target::Moment;
 use synapse_engine_context::sql::Server;
+use synapse_engine_identity::CellName;
+use synapse_shard_map::ShardSet;
 use synapse_wal_client::Dsn;
 use tokio_postgres::Client;
 
@@ -42,6 +44,8 @@ pub enum Source {
         archives: Box<Archives>,
         /// The moment.
         at: Moment,
+        /// Only this cell is read, and only its rows of these shards.
+        only: Option<(CellName, ShardSet)>,
         /// The directory in which a server is restored for the time.
         scratch: PathBuf,
     },

@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use synapse_backup_catalog::target::{Moment, Target};
 use synapse_backup_restore::{Action, Durability, Options, shell};
 use synapse_bin_console::narrate;
+use synapse_engine_identity::CellName;
 use synapse_shard_cells::commit_stored;
 use synapse_shard_twophase::Id;
 use tokio_postgres::{Client, NoTls};
@@ -32,12 +33,18 @@ pub(crate) struct Scratch(PathBuf);
 /// The servers that have the old rows, `main` first. Each is restored when it is asked for, so the disk has one at a time.
 pub(crate) struct Scratches {
     directory: PathBuf,
+    /// Whether they are all cells.
+    pub(crate) are_cells: bool,
     /// With several cells each has the branches that it has to commit.
     left: VecDeque<(Chosen, Option<Vec<Id>>)>,
 }
 
 impl Scratches {
-    pub(crate) async fn plan(archives: &Archives, at: Moment, within: &Path) -> anyhow::Result<Scratches> {
+    pub(crate) async fn plan(
+        archives: &Archives,
+        (at, cell): (Moment, Option<CellName>),
+        within: &Path,
+    ) -> anyhow::Result<Scratches> {
         let directory = std::path::absolute(within)?.join(format!("synapse-{:08x}", rand::random::<u32>()));
         let options = Options {
             durability: Durability::Fast,
@@ -48,7 +55,15 @@ impl Scratches {
             action: Action::Promote,
             ..options.clone()
         };
-        let left = match Survey::take(archives, (&Until::Time(at), None), &promoted).await? {
+        if let Some(cell) = cell {
+            let left = [(archives.choose_in(cell, at, promoted).await?, Some(Vec::new()))].into();
+            return Ok(Scratches {
+                directory,
+                are_cells: false,
+                left,
+            });
+        }
+        let left: VecDeque<_> = match Survey::take(archives, (&Until::Time(at), None), &promoted).await? {
             None => [(archives.choose(Some(at), options).await?, None)].into(),
             Some(survey) => {
                 let Stops(all) = survey.stops(archives, &promoted).await?;
@@ -60,12 +75,12 @@ impl Scratches {
                     .collect()
             }
         };
-        Ok(Scratches { directory, left })
-    }
-
-    /// Whether they are all cells.
-    pub(crate) fn are_cells(&self) -> bool {
-        self.left.iter().all(|it| it.1.is_some())
+        let are_cells = left.iter().all(|it| it.1.is_some());
+        Ok(Scratches {
+            directory,
+            are_cells,
+            left,
+        })
     }
 
     /// The one before must have been dropped.

@@ -1,6 +1,6 @@
 //! Reads the archives of all cells from their last restore point on, and finds where they fit together (decision 47).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context, bail, ensure};
@@ -103,7 +103,7 @@ impl Survey {
         options: &Options,
     ) -> anyhow::Result<Survey> {
         let (mut cells, at_point) = (BTreeMap::new(), to(options, Target::Name(point.target.clone().into())));
-        for (cell, marked) in marked(all, &point)? {
+        for (cell, marked) in marked(archives, all, &point).await? {
             let at = match until {
                 Until::Point(_) => Some(Moment(point.time)),
                 Until::Latest | Until::Time(_) => until.time().filter(|_| lost.is_none_or(|it| it == cell)),
@@ -222,7 +222,11 @@ async fn points(
     lost: Option<CellName>,
 ) -> anyhow::Result<Vec<Point>> {
     let mut points = BTreeMap::new();
-    for nameplate in all.iter().filter(|it| lost.is_none_or(|cell| cell.as_str() == it.cell)) {
+    let mut all = Vec::from_iter(all.iter().filter(|it| lost.is_none_or(|cell| cell.as_str() == it.cell)));
+    if all.iter().any(|it| archives.folders.contains(&it.folder)) {
+        all.retain(|it| archives.folders.contains(&it.folder));
+    }
+    for nameplate in all {
         // The archive of a node that has long gone may have been deleted.
         let Ok((archive, _)) = archives.archive(Some(nameplate)).await else {
             continue;
@@ -247,17 +251,45 @@ async fn points(
     Ok(points.into_values().rev().take(most).collect())
 }
 
-/// The archives that have this point, by their cells. Several may be of nodes with one name.
-fn marked(all: &[Nameplate], point: &Point) -> anyhow::Result<BTreeMap<CellName, Vec<Nameplate>>> {
-    let mut cells = BTreeMap::<_, Vec<_>>::new();
-    for node in BTreeSet::from_iter(&point.nodes) {
-        let named = all.iter().filter(|it| it.outline.node == *node);
-        let then = named.filter(|it| it.began <= point.time.unix_micros());
-        if let Some(it) = then.max_by_key(|it| it.began) {
-            cells.entry(it.cell.parse()?).or_default().push(it.clone());
+/// The archives that list this point, by their cells. A name is not enough: restored nodes have those of the old ones.
+async fn marked(
+    archives: &Archives,
+    all: &[Nameplate],
+    point: &Point,
+) -> anyhow::Result<BTreeMap<CellName, Vec<Nameplate>>> {
+    let (mut cells, time) = (BTreeMap::<_, Vec<_>>::new(), Moment(point.time));
+    for nameplate in all {
+        let is_named = archives.folders.contains(&nameplate.folder);
+        let mut lists = false;
+        if point.nodes.contains(&nameplate.outline.node)
+            && let Ok((archive, _)) = archives.archive(Some(nameplate)).await
+        {
+            lists = archive
+                .point(&time.to_string())
+                .await?
+                .is_some_and(|it| it.target == point.target);
+        }
+        ensure!(
+            lists || !is_named,
+            "{} lacks the restore point of {time}; hint: name archives of one cluster, which ran at that time",
+            nameplate.folder
+        );
+        if lists {
+            cells
+                .entry(nameplate.cell.parse()?)
+                .or_default()
+                .push(nameplate.clone());
         }
     }
-    Ok(cells)
+    let has_cell = |it: &Nameplate| cells.keys().any(|cell: &CellName| cell.as_str() == it.cell);
+    let lacks = |node: &&String| {
+        let mut named = all.iter().filter(|it| it.outline.node == **node).peekable();
+        named.peek().is_some() && !named.any(has_cell)
+    };
+    match point.nodes.iter().find(lacks) {
+        Some(node) => bail!("no archive of the cell of {node} has the restore point of {time}"),
+        None => Ok(cells),
+    }
 }
 
 /// Such a node may be of a restored cluster, whose commits would be left out without a word.

@@ -14,6 +14,9 @@ use synapse_engine_context::error::Error;
 use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::server::Phase;
 use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_identity::CellName;
+use synapse_shard_cells::{Cell, Overview};
+use synapse_shard_map::ShardSet;
 use synapse_wal_retry::Failures;
 
 use crate::daemon::Daemon;
@@ -76,41 +79,56 @@ impl Checked {
     pub(crate) fn warning(&self) -> Option<String> {
         let why = self.failure.as_ref()?;
         Some(match (self.check, self.differs) {
-            (Check::Verify, true) => format!("the scheduled comparison has found that {why}"),
-            (Check::Verify, false) => format!("the scheduled comparison has failed: {why}"),
+            (Check::Verify, true) => format!("the last comparison has found that {why}"),
+            (Check::Verify, false) => format!("the last comparison has failed: {why}"),
             (Check::Restore, _) => format!("the trial restore has failed: {why}"),
         })
     }
 }
 
-/// Those of the checks that have a schedule, and have run.
+/// Those of the checks that have run. Without a schedule, a comparison is shown only until it has passed.
 pub(crate) fn results(daemon: &Daemon) -> Vec<Checked> {
-    let (agreed, section) = (daemon.membership.state(), &daemon.shared.config.checks);
-    let verified = section
-        .verify_every
-        .and_then(|_| serde_json::from_str(agreed?.setting(&setting(daemon))?).ok());
-    let restored = daemon.checks.0.lock().expect(UNPOISONED).clone();
-    verified.into_iter().chain(restored).collect()
+    let is_scheduled = daemon.shared.config.checks.verify_every.is_some();
+    let verified = last(daemon, Check::Verify).filter(|it| it.failure.is_some() || (is_scheduled && !it.is_due));
+    verified.into_iter().chain(last(daemon, Check::Restore)).collect()
 }
 
-fn setting(daemon: &Daemon) -> String {
-    format!("verified/{}", daemon.shared.cell())
-}
-
-/// An operator who has repaired the rows need not wait for the schedule.
-pub(crate) async fn repeat_failed_comparison(daemon: &Daemon) -> Result<(), Error> {
-    match results(daemon)
-        .into_iter()
-        .find(|it| it.check == Check::Verify && it.failure.is_some())
-    {
-        Some(last) => put(daemon, &Checked { is_due: true, ..last }).await,
-        None => Ok(()),
+fn last(daemon: &Daemon, check: Check) -> Option<Checked> {
+    match check {
+        Check::Verify => serde_json::from_str(daemon.membership.state()?.setting(&setting(daemon.shared.cell()))?).ok(),
+        Check::Restore => daemon.checks.0.lock().expect(UNPOISONED).clone(),
     }
 }
 
-async fn put(daemon: &Daemon, checked: &Checked) -> Result<(), Error> {
+fn setting(cell: CellName) -> String {
+    format!("verified/{cell}")
+}
+
+/// An operator who has repaired the rows need not wait for the schedule.
+pub(crate) async fn repeat_failed_comparison(daemon: &Daemon, cell: CellName) {
+    let agreed = daemon.membership.state().unwrap_or_default();
+    let last = agreed
+        .setting(&setting(cell))
+        .and_then(|it| serde_json::from_str::<Checked>(it).ok());
+    if let Some(last) = last.filter(|it| it.failure.is_some())
+        && let Err(error) = put(daemon, cell, &Checked { is_due: true, ..last }).await
+    {
+        tracing::warn!(%error, "the comparison that has failed is repeated only at its time");
+    }
+}
+
+/// A restore can bring a unique value back that another cell has taken since. So the cells are compared once all serve again.
+pub(crate) async fn compare_after_restore(daemon: &Daemon) -> Result<(), Error> {
+    let due = Checked {
+        is_due: true,
+        ..Checked::now(Check::Verify, Ok(None))
+    };
+    put(daemon, CellName::MAIN, &due).await
+}
+
+async fn put(daemon: &Daemon, cell: CellName, checked: &Checked) -> Result<(), Error> {
     let text = serde_json::to_string(checked).expect("plain data");
-    daemon.membership.put(&setting(daemon), Some(&text)).await?;
+    daemon.membership.put(&setting(cell), Some(&text)).await?;
     daemon.membership.catch_up().await
 }
 
@@ -120,22 +138,42 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     Ok(())
 }
 
-async fn until_due(daemon: &Daemon, check: Check, every: Duration, may_run: impl Fn() -> bool) {
+async fn until_due(daemon: &Daemon, check: Check, every: Option<Duration>, may_run: impl Fn() -> bool) {
+    let is_due = |last: Checked| {
+        let pause = every
+            .into_iter()
+            .chain(last.failure.as_ref().map(|_| AGAIN_AFTER))
+            .min();
+        match last.is_due {
+            true => are_all_shards_served(daemon),
+            false => pause.is_some_and(|pause| last.age() >= pause),
+        }
+    };
     loop {
         next_tick(TICK).await;
-        let last = results(daemon).into_iter().find(|it| it.check == check);
-        let is_due = last
-            .is_none_or(|it| it.is_due || it.age() >= it.failure.as_ref().map_or(every, |_| every.min(AGAIN_AFTER)));
+        let is_due = last(daemon, check).map_or(every.is_some(), is_due);
         if is_due && matches!(daemon.shared.server.phase(), Phase::Streaming) && may_run() {
             return;
         }
     }
 }
 
-async fn compare(daemon: &Daemon) {
-    let Some(every) = daemon.shared.config.checks.verify_every else {
-        return;
+fn are_all_shards_served(daemon: &Daemon) -> bool {
+    let served = |it: Overview| {
+        it.cells
+            .iter()
+            .filter_map(Cell::counts)
+            .map(|(served, _)| served)
+            .sum::<usize>()
     };
+    match daemon.moves.overview() {
+        Some(overview) => served(overview) == ShardSet::ALL.count(),
+        None => !daemon.moves.has_cells(),
+    }
+}
+
+async fn compare(daemon: &Daemon) {
+    let every = daemon.shared.config.checks.verify_every;
     // Without writers it is the turn of the first member.
     let is_turn = || {
         let (shared, writer) = (&daemon.shared, daemon.writer.status());
@@ -149,7 +187,7 @@ async fn compare(daemon: &Daemon) {
         if let Some(warning) = checked.warning() {
             tracing::warn!("{warning}");
         }
-        failures.note(put(daemon, &checked).await);
+        failures.note(put(daemon, daemon.shared.cell(), &checked).await);
     }
 }
 
@@ -190,7 +228,7 @@ async fn restore(daemon: &Daemon) {
     *daemon.checks.0.lock().expect(UNPOISONED) = stored;
     let mut failures = Failures::to("note the result of the trial restore");
     loop {
-        until_due(daemon, Check::Restore, every, || {
+        until_due(daemon, Check::Restore, Some(every), || {
             daemon.backups.status().age_seconds.is_some()
         })
         .await;

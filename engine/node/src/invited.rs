@@ -11,6 +11,7 @@ use synapse_engine_membership::{JoinToken, own_address};
 use synapse_engine_transport::Keys;
 use synapse_wal_retry::{Failures, Schedule, retry};
 
+use crate::checks::compare_after_restore;
 use crate::daemon::Daemon;
 use crate::identity::issued;
 
@@ -46,7 +47,11 @@ pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
         text => Vec::from_iter(text.map_err(Error::file("read", &path))?.lines().map(str::to_owned)),
     };
     let failures = Failures::to("let the other restored cells in").if_lasting();
-    let invite = || Arc::clone(&daemon.membership).invite(digests.clone(), VALID);
+    let invite = || async {
+        let invited = Arc::clone(&daemon.membership).invite(digests.clone(), VALID).await;
+        invited.map_err(|why| Error::Refused(why.to_string()))?;
+        compare_after_restore(&daemon).await
+    };
     let invited = retry(failures, Schedule::every(RETRY_DELAY), |_| true, invite);
     match shared.shutdown.run_until_cancelled(invited).await {
         Some(Ok(())) => std::fs::remove_file(&path).map_err(Error::file("remove", &path)),

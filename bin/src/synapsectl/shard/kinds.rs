@@ -115,8 +115,8 @@ impl Change {
             })?;
         let mut plan: Plan = read(&body)?;
         if let Some(statements) = &plan.statements {
-            // That obstacle is the daemon's, and not ours.
-            plan.obstacles.pop();
+            // The daemon cannot run them, and says so. This command can.
+            plan.obstacles.retain(|it| !it.hint.ends_with(statements));
             if self.confirm && plan.obstacles.is_empty() {
                 let changed = change_all_cells(&self.endpoint(reach)?, statements).await;
                 changed.map_err(|error| Failure::new(Exit::No, explain(&error)))?;

@@ -9,7 +9,9 @@ use serde_json::json;
 use synapse_bin_console::{Output, explain, narrate};
 use synapse_engine_admin::{Archives, Moment, Rows, Source, StoreUrl};
 use synapse_engine_audit::Outcome;
+use synapse_engine_identity::CellName;
 use synapse_engine_node::{Dsn, folder_of};
+use synapse_shard_map::ShardSet;
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
@@ -52,6 +54,12 @@ pub(crate) struct Restore {
     /// Use the archive in this folder of the store [default: that of the writer at that time]. Repeat it for several cells
     #[arg(long, value_name = "NAME")]
     folder: Vec<String>,
+    /// Read only this cell's archive. It may lack its part of a transaction that was committing in several cells
+    #[arg(long, value_name = "NAME", requires = "shards", conflicts_with = "from")]
+    cell: Option<CellName>,
+    /// With --cell: only the rows of these shards, like 8-15,32
+    #[arg(long, value_name = "LIST", requires = "cell")]
+    shards: Option<ShardSet>,
     /// A directory with room for the whole server
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     scratch: PathBuf,
@@ -83,10 +91,12 @@ impl Restore {
             changed_until: self.changed_until,
             with_deleted: self.with_deleted,
         };
-        // The scratch server is removed after ^C, too.
+        // The scratch server is removed after a signal, too.
+        let mut terminated = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         let plan = tokio::select! {
             plan = rows.restore(&live, &source, self.confirm) => Some(plan),
             _ = tokio::signal::ctrl_c() => None,
+            _ = terminated.recv() => None,
         };
         let recorded = match &plan {
             Some(Ok(plan)) => record(Outcome::Done, Some(plan.updated + plan.inserted)),
@@ -112,7 +122,9 @@ impl Restore {
                 parsed("--from", self.from.as_deref().unwrap_or_default())?.into(),
             ));
         };
-        let own = reach.config()?.and_then(|it| Some((it.archive?, it.node.name)));
+        let config = reach.config()?;
+        let cluster = config.as_ref().map(|it| it.cluster.name.to_string());
+        let own = config.and_then(|it| Some((it.archive?, it.node.name)));
         let store = match (&self.store, &own) {
             (Some(store), _) => store.clone(),
             (None, Some((archive, node))) => {
@@ -128,11 +140,13 @@ impl Restore {
             key_file: self.key_file.clone().or(own.and_then(|it| it.0.key_file)),
             folders: self.folder.clone(),
             programs: self.pg_bin.clone(),
+            cluster,
             store,
         };
         Ok(Source::Archives {
             archives: archives.into(),
             at,
+            only: self.cell.zip(self.shards),
             scratch: self.scratch.clone(),
         })
     }

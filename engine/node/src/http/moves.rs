@@ -250,5 +250,9 @@ pub(crate) async fn point(
 
 pub(crate) async fn verify(daemon: Arc<Daemon>) -> Result<Json<Audit>, Failure> {
     let moves = several(&daemon).await?;
-    moves.audit().await.map(Json).map_err(Failure::unreachable)
+    let audit = moves.audit().await.map_err(Failure::unreachable)?;
+    if audit.findings.is_empty() {
+        crate::checks::repeat_failed_comparison(&daemon, CellName::MAIN).await;
+    }
+    Ok(Json(audit))
 }

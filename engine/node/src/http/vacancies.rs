@@ -10,6 +10,7 @@ use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_membership::vacate as make_room;
 
 use super::failure::Failure;
+use crate::checks::compare_after_restore;
 use crate::daemon::Daemon;
 use crate::folder_of;
 
@@ -50,6 +51,9 @@ pub(crate) async fn vacate(daemon: Arc<Daemon>, request: VacateRequest) -> Resul
     // A task of its own goes on to its end when the client gives up.
     let made = tokio::spawn(make_room(Arc::clone(&daemon.membership), (cell, node), VALID, confirm));
     let (token, expires) = made.await.expect("removing nodes does not panic")?.unzip();
+    if confirm {
+        compare_after_restore(&daemon).await.map_err(Failure::unreachable)?;
+    }
     let own = shared.config.archive.as_ref().map(|it| it.store.to_string());
     Ok(Json(Vacated {
         lost,

@@ -40,8 +40,8 @@ pub(super) async fn verify(daemon: Arc<Daemon>, query: Vec<(String, String)>) ->
     let (tell, events) = Tell::channel();
     let work: Work<bool> = Box::pin(async move {
         let equal = unless_stopped(&daemon, verify::verify(&daemon.shared, &wanted, &tell)).await?;
-        if equal && let Err(error) = crate::checks::repeat_failed_comparison(&daemon).await {
-            tracing::warn!(%error, "the scheduled comparison is not repeated before its time");
+        if equal {
+            crate::checks::repeat_failed_comparison(&daemon, daemon.shared.cell()).await;
         }
         Ok(equal)
     });

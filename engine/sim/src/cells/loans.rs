@@ -29,6 +29,8 @@ pub(super) struct Sequence {
     block: Shared<Option<(Block, bool)>>,
     /// How many loans of `main` it has taken.
     lent: Shared<u32>,
+    /// The term of `main` when this one began. Both are in one metadata log, so its writer asks no earlier one.
+    pub(super) term_of_main: Shared<usize>,
     rules: Borrower<()>,
     /// Its daemon answers one request at a time.
     is_serving: Shared<bool>,

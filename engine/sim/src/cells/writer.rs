@@ -24,6 +24,7 @@ pub(super) struct Writer {
 /// Starts the work of a cell's new term. Its errors are those that the world has put in, and the laws judge what they leave.
 pub(super) fn begin(world: &Rc<World>, cell: usize) {
     let writer = Writer::present(world, cell);
+    writer.term.sequence.term_of_main.set(world.cells[0].term().number);
     let daemon = Owner::Daemon(writer.term.node.number as usize);
     if world.runs(Workload::Moves) {
         world.tasks.spawn(daemon, writer.clone().move_shards());

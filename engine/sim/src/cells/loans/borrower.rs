@@ -26,7 +26,7 @@ async fn commit<T>(
 /// Now and then `main` cannot be reached, although it has a writer.
 fn main(writer: &Writer) -> Result<Writer, Failure> {
     Writer::asked(&writer.world, CellName::MAIN)
-        .filter(|_| !writer.world.strikes(6))
+        .filter(|it| !writer.world.strikes(6) && it.term.number >= writer.term.sequence.term_of_main.get())
         .ok_or(Failure)
 }
 
