@@ -89,13 +89,21 @@ pub(super) async fn agreed(
     Ok(None)
 }
 
-/// Adds the cells without shards that the last looks name. Returns all cells, unless one has no `synapse.look` yet.
+/// Adds the cells without shards that the last looks name. Returns all cells, unless one is away or has no `synapse.look` yet.
 async fn join_all(branches: &mut Branches<'_, impl Cells>) -> Result<Option<BTreeSet<CellName>>, Failure> {
     let looks = branches
         .connections
         .all_mut()
         .filter_map(|branch| branch.last_look().look.as_ref());
     let named = BTreeSet::from_iter(looks.flat_map(|look| &look.snapshot.others).copied());
+    // Such a cell may have been removed since those looks. The usual way finds that out.
+    if !named.iter().all(|cell| branches.host.serves(*cell)) {
+        branches
+            .connections
+            .all_mut()
+            .for_each(|branch| branch.last_look().look = None);
+        return Ok(None);
+    }
     branches.lend(&named).await?;
     let can_look = branches.connections.all().all(|branch| branch.node().proves_order());
     Ok(can_look.then(|| branches.connections.cells()))
