@@ -149,6 +149,10 @@ fn verify(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         true => format!("The cells {} fit together.\n", listed(&cells)),
         false => String::from_iter(findings.iter().map(|it| it.replace("; hint: ", "\n  hint: ") + "\n")),
     })?;
+    let (all, _) = reach.ask::<Vec<Status>>("/v1/cells")?;
+    for Status { name, .. } in all.iter().filter(|it| it.added == Some(false)) {
+        synapse_bin_console::narrate(&format!("cell {name} is not added, so it is not compared"));
+    }
     Ok(Exit::of_check(findings.is_empty()))
 }
 

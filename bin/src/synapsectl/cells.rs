@@ -10,11 +10,11 @@ use synapse_engine_identity::{CellName, NodeId};
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 
-#[derive(Args, Clone, Copy, Default)]
+#[derive(Args, Clone, Default)]
 pub(crate) struct Cells {
-    /// Only this cell [default: all]
+    /// Only this cell [default: all]. It can be repeated
     #[arg(long, value_name = "NAME")]
-    pub(crate) cell: Option<CellName>,
+    cell: Vec<CellName>,
 }
 
 /// One cell.
@@ -42,7 +42,7 @@ struct Member {
 
 impl Cells {
     /// The daemon's own cell comes first.
-    pub(crate) fn ways(self, reach: &Reach) -> anyhow::Result<Vec<Way>> {
+    pub(crate) fn ways(&self, reach: &Reach) -> anyhow::Result<Vec<Way>> {
         let (view, _) = reach.ask::<View>("/v1/members")?;
         let way = |cell, members: &[Member], reach| Way {
             cell,
@@ -55,9 +55,12 @@ impl Cells {
         };
         let mut ways = vec![way(view.cell, &view.members, reach.clone())];
         ways.extend(view.other_cells.iter().filter_map(other));
-        ways.retain(|it| self.cell.is_none_or(|cell| cell == it.cell));
+        ways.retain(|it| self.cell.is_empty() || self.cell.contains(&it.cell));
         let unknown = Failure::new(Exit::Usage, "no cell with nodes has that name");
-        ensure!(!ways.is_empty(), unknown.hint("`synapsectl cell list` names the cells"));
+        ensure!(
+            self.cell.iter().all(|cell| ways.iter().any(|it| it.cell == *cell)),
+            unknown.hint("`synapsectl cell list` names the cells")
+        );
         Ok(ways)
     }
 }

@@ -164,7 +164,7 @@ impl Run {
                 }
                 Stage::Batch(nodes) => self.undo(reach, plan, nodes, report).await.map_err(|error| {
                     let stays = |node: &String| {
-                        format!("{node} stays drained: {error:#}; when it is well: synapsectl node resume {node}")
+                        format!("{node} stays drained: {error:#}; when it is well: synapsectl node resume {node} --via {node}")
                     };
                     Vec::from_iter(nodes.iter().map(stays)).join("; ")
                 }),

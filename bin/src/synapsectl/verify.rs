@@ -81,6 +81,9 @@ async fn compare(ways: &[Way], output: Output, tables: &[String], resume: Option
     query.extend(resume.iter().map(|token| format!("after={}", escaped(&token.after))));
     let (mut equal, mut all, mut text) = (SoFar::of(resume.as_ref()) == SoFar::Equal, Vec::new(), String::new());
     for Way { cell, reach, .. } in ways {
+        if ways.len() > 1 {
+            synapse_bin_console::narrate(&format!("comparing the nodes of cell {cell}"));
+        }
         let call = reach.question(&format!("/v1/verify?{}", query.join("&")))?;
         let Followed { tables, ended } = follow(call, VERIFY_TIMEOUT).await?;
         let verdict = Verdict {

@@ -126,3 +126,18 @@ says 'login*ann' ctl 2 cell verify
 bank "DELETE FROM login WHERE aid = $(sql 2 'SELECT aid FROM login')"
 ctl 2 cell verify
 soon is 0 metric 1 synapse_rows_differ
+
+# A query that has become short does not wait for a cell that its connections remember.
+server 3 "$OLD"
+daemon 3 join --token "$(ctl 1 node add c1 --cell c --quiet)" --admin-dsn "$(admin 3)" --base-port "$(port 3)"
+restart_when_asked 3
+ready 3
+says 'cell c is not added' ctl 1 cell verify
+soon ctl 1 cell add c --capacity 0 --confirm
+is_short() { local before; before=$(metric 1 synapse_endpoint_short_queries_total); bank 'SELECT count(*) FROM login'; [ "$(metric 1 synapse_endpoint_short_queries_total)" != "$before" ]; }
+soon is_short
+says 'in cell c: *--cell' ctl 1 upgrade plan
+ctl 1 cell remove c --confirm
+stop 3
+ctl 1 node remove c1 --confirm
+is 1 bank 'SELECT count(*) FROM login'

@@ -47,6 +47,7 @@ function findings(status) {
     add("warn", `${status.node} is ${status.state}; hint: \`synapsectl health --ready\` says what it waits for`);
   }
   for (const peer of status.peers) for (const problem of peer.problems) add("bad", `on ${peer.node}: ${problem}`);
+  for (const { node, warnings } of others(status)) for (const warning of warnings ?? []) add("warn", `on ${node}: ${warning}`);
   for (const { node, problems } of others(status)) for (const problem of problems) add("bad", `on ${node}: ${problem}`);
   for (const warning of status.warnings) add("warn", warning);
   for (const peer of status.peers.filter((peer) => peer.health !== "failed")) {

@@ -104,8 +104,13 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
         return Err(ArchiveError::BeingCopied);
     }
     let archive = open(section).await?;
+    // The backup that it would build on may be the damaged one.
     let options = Options {
-        kind,
+        kind: if daemon.checks.has_trial_failed() {
+            Kind::Full
+        } else {
+            kind
+        },
         ..Options::default()
     };
     let progress = |now| backups.advance(now);

@@ -61,6 +61,16 @@ struct Table {
     equal: bool,
 }
 
+impl Checks {
+    pub(crate) fn has_trial_failed(&self) -> bool {
+        self.0
+            .lock()
+            .expect(UNPOISONED)
+            .as_ref()
+            .is_some_and(|it| it.failure.is_some())
+    }
+}
+
 impl Checked {
     fn now(check: Check, outcome: Result<Option<String>, String>) -> Self {
         Checked {
@@ -81,7 +91,9 @@ impl Checked {
         Some(match (self.check, self.differs) {
             (Check::Verify, true) => format!("the last comparison has found that {why}"),
             (Check::Verify, false) => format!("the last comparison has failed: {why}"),
-            (Check::Restore, _) => format!("the trial restore has failed: {why}"),
+            (Check::Restore, _) => {
+                format!("the trial restore has failed: {why}; hint: `synapsectl backup take` takes a full backup now")
+            }
         })
     }
 }

@@ -47,6 +47,7 @@ async fn on_each<T>(reach: &Reach, ask: impl AsyncFn(&Reach) -> anyhow::Result<T
         let (cell, before) = (way.cell, all.len());
         for node in way.nodes {
             let reach = reach.via(node);
+            synapse_bin_console::narrate(&format!("asking {node} of cell {cell}"));
             let said = match reach.ask::<Value>("/v1/status") {
                 Ok((status, _)) if status["archive"].is_null() => continue,
                 Ok(_) => ask(&reach).await,

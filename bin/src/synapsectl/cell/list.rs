@@ -55,9 +55,16 @@ fn health(cell: &Cell, status: &Value) -> String {
             (None, Some(other)) => other.get("status").filter(|it| !it.is_null()),
             (None, None) => Some(status),
         };
-        match said.map(|it| it["problems"].as_array().is_none_or(Vec::is_empty)) {
+        let has = |list: &str| said.and_then(|it| it[list].as_array()).is_some_and(|it| !it.is_empty());
+        let checks = said.and_then(|it| it["checks"].as_array()).into_iter().flatten();
+        let warns = match of("other_nodes", node) {
+            Some(_) => has("warnings"),
+            None => checks.into_iter().any(|it| !it["failure"].is_null()),
+        };
+        match said {
             None => Some(format!("{node} does not answer")),
-            Some(is_well) => (!is_well).then(|| format!("{node} has a problem")),
+            Some(_) if has("problems") => Some(format!("{node} has a problem")),
+            Some(_) => warns.then(|| format!("{node} has a warning")),
         }
     };
     let no_writer = cell.error.as_ref().map(|_| "no writer".to_owned());

@@ -70,8 +70,26 @@ pub(crate) async fn rebalance(reach: &Reach, output: Output, change: &Value, con
     } else if !(changes_nothing && plan.moves.is_empty() && plan.obstacles.is_empty()) {
         return not_begun(&plan, "nothing was changed", output);
     }
-    output.print(&plan, || "The shards are spread as evenly as they can be.\n".to_owned())?;
+    let left = left_over(reach, change)?;
+    output.print(&plan, || {
+        format!("The shards are spread as evenly as they can be.\n{left}")
+    })?;
     Ok(Exit::Done)
+}
+
+/// What an operator would not expect after a rebalancing.
+fn left_over(reach: &Reach, change: &Value) -> anyhow::Result<String> {
+    let (cells, _) = reach.ask::<Vec<synapse_shard_cells::Cell>>("/v1/cells")?;
+    let note = |cell: &synapse_shard_cells::Cell| {
+        let (name, shards) = (cell.name, cell.shards.as_deref().unwrap_or_default());
+        if cell.added == Some(false) {
+            return Some(format!("cell {name} is not added, so it gets none\n"));
+        }
+        let is_drained = change["capacities"][name.as_str()] == 0;
+        (is_drained && !shards.is_empty())
+            .then(|| format!("cell {name} keeps the pinned shards {shards}; hint: synapsectl shard unpin\n"))
+    };
+    Ok(cells.iter().filter_map(note).collect())
 }
 
 async fn until_even(reach: &Reach) -> anyhow::Result<()> {

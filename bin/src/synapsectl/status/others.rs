@@ -15,6 +15,7 @@ struct Glance {
     state: String,
     is_writer: bool,
     problems: Vec<String>,
+    warnings: Vec<String>,
     links: Vec<Link>,
     archive: Option<Archive>,
 }
@@ -47,7 +48,10 @@ pub(super) fn text(all: &[OtherNode]) -> String {
         row([cell, node, &state, &lag, &behind, &backup])
     };
     let problems = all.iter().flat_map(|it| {
-        let problems = it.status.iter().flat_map(|status| &status.problems);
+        let problems = it
+            .status
+            .iter()
+            .flat_map(|status| status.problems.iter().chain(&status.warnings));
         problems.map(|problem| format!("    on {}: {problem}\n", it.node))
     });
     let nodes = table(

@@ -67,8 +67,14 @@ impl Plans {
             } else {
                 String::new()
             };
+            let is_blocked = !plan.obstacles.is_empty();
             all.obstacles
                 .extend(plan.obstacles.drain(..).map(|it| format!("{place}{it}")));
+            if are_several && way.nodes.len() == 1 && is_blocked {
+                all.obstacles.push(format!(
+                    "{place}it has one node; hint: restart that by hand, and name the other cells with --cell"
+                ));
+            }
             all.cells.push((way, plan));
         }
         Ok(all)

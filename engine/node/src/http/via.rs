@@ -144,7 +144,10 @@ impl Respondent for Daemon {
                 return Err(format!("it does not know the member {from}"));
             }
             match question.map_err(|why| format!("it cannot read the request: {why}"))? {
-                Question::Glance => Ok(Answer::of(&Glance::of(super::queries::built(self).await))),
+                Question::Glance => {
+                    let is_drained = *self.membership.drained().borrow();
+                    Ok(Answer::of(&Glance::of(super::queries::built(self).await, is_drained)))
+                }
                 Question::Http { uri, body } => {
                     let answered = answer(self, &uri, body).await;
                     answered

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{State, Status};
+use crate::checks::Checked;
 use crate::daemon::Daemon;
 use crate::http::via::Question;
 
@@ -35,6 +36,8 @@ pub(crate) struct Glance {
     version: String,
     pg_version: String,
     problems: Vec<String>,
+    /// Its failed checks, and that it is drained.
+    warnings: Vec<String>,
     /// The links from its peers.
     links: Vec<Link>,
     /// Null if it archives nothing.
@@ -59,8 +62,10 @@ struct Archive {
 }
 
 impl Glance {
-    pub(crate) fn of(status: Status) -> Glance {
+    pub(crate) fn of(status: Status, is_drained: bool) -> Glance {
         let status = status.without_values();
+        let drained =
+            is_drained.then(|| format!("it is drained; hint: synapsectl node resume {0} --via {0}", status.node));
         let link = |it: super::PeerStatus| Link {
             from: it.node,
             state: it.state,
@@ -73,6 +78,12 @@ impl Glance {
             version: status.version.to_owned(),
             pg_version: status.pg_version,
             problems: status.problems,
+            warnings: status
+                .checks
+                .iter()
+                .filter_map(Checked::warning)
+                .chain(drained)
+                .collect(),
             links: status.peers.into_iter().map(link).collect(),
             archive: status.archive.map(|it| Archive {
                 lag_bytes: it.lag_bytes,
