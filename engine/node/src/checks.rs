@@ -29,6 +29,7 @@ const NAMED_MAX: usize = 10;
 
 /// How a check has ended last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ScheduledCheck")]
 pub(crate) struct Checked {
     pub(crate) check: Check,
     /// When, in seconds since 1970.
@@ -44,6 +45,7 @@ pub(crate) struct Checked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
+#[schemars(rename = "ScheduledCheckKind")]
 pub(crate) enum Check {
     /// The rows of this cell's nodes are compared.
     Verify,
