@@ -260,7 +260,7 @@ impl Run {
 
 fn drain(reach: &Reach, node: &str) -> anyhow::Result<()> {
     narrate(&format!(
-        "{node}: draining; if this is interrupted: synapsectl node resume {node}"
+        "{node}: draining; if this is interrupted: synapsectl node resume {node} --via {node}"
     ));
     let (drained, _) = reach.change::<Value>("/v1/node/drain", &json!({ "node": node }))?;
     ensure!(

@@ -91,7 +91,9 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
     synapse_shard_tables::import(&client, kinds.as_deref()).await?;
     drop(open);
     schema.after_rows(shared, from, &client).await?;
-    stream(shared, &mut client, &begins).await
+    stream(shared, &mut client, &begins).await?;
+    tracing::info!("copied all tables; applying the changes since");
+    Ok(())
 }
 
 /// Gives the first node of a cell the roles and the schema of `main`. After that its own stream begins.
@@ -200,6 +202,5 @@ async fn stream(
         *join = Join::Passing(copies);
     })
     .await?;
-    tracing::info!("copied all tables; applying the changes since");
     Ok(())
 }

@@ -128,7 +128,7 @@ impl Membership {
     fn require_own_cell(&self, state: &State, node: NodeId, or_else: &str) -> Result<(), NotChanged> {
         match state.cell_of(node).filter(|cell| *cell != self.shared.cell()) {
             Some(cell) => Err(NotChanged::Refused(format!(
-                "{node} is in cell {cell}; hint: ask a node of that cell{or_else}"
+                "{node} is in cell {cell}; hint: name a node of that cell with --via{or_else}"
             ))),
             None => Ok(()),
         }

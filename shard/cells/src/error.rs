@@ -40,7 +40,7 @@ pub enum Error {
     InCell(CellName, Box<Error>),
     #[error("{0} does not write at the moment")]
     NotWriting(NodeId),
-    #[error("no node writes; hint: `synapsectl writer show` on a node of that cell")]
+    #[error("no node writes; hint: `synapsectl writer show --via NODE` asks a node of that cell")]
     NoWriter,
     #[error("a process of its server does not answer")]
     Hung,

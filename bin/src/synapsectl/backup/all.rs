@@ -38,7 +38,14 @@ pub(super) async fn list(reach: &Reach, output: Output) -> anyhow::Result<Exit> 
     };
     let heading = ["CELL", "NODE", "BACKUP", "SINCE", "SIZE", "RESTORES FROM", "TO"];
     output.print(&all, || table(heading, all.iter().flat_map(lines)))?;
-    Ok(Exit::of_check(all.iter().all(|it| it.error.is_none())))
+    // Without one cell no moment of the cluster can be restored.
+    let has_backup = |cell| {
+        let mut lists = all.iter().filter(|it| it.cell == cell).flat_map(|it| &it.result);
+        lists.any(|backups| !backups.is_empty())
+    };
+    Ok(Exit::of_check(
+        all.iter().all(|it| it.error.is_none() && has_backup(it.cell)),
+    ))
 }
 
 async fn on_each<T>(reach: &Reach, ask: impl AsyncFn(&Reach) -> anyhow::Result<T>) -> anyhow::Result<Vec<OfNode<T>>> {

@@ -207,7 +207,7 @@ fn look(reach: &Reach, drained: &[String]) -> anyhow::Result<(Overview, Vec<Stri
         .filter(|it| it["drained"] == true)
         .filter_map(|it| it["node"].as_str())
         .filter(|node| drained.iter().all(|it| it != node));
-    obstacles.extend(others.map(|node| format!("{node} is drained; hint: synapsectl node resume {node}")));
+    obstacles.extend(others.map(|node| format!("{node} is drained; hint: synapsectl node resume {node} --via {node}")));
     obstacles.extend((overview.writer.is_some() && !overview.has_writer()).then(|| "no node is the writer".to_owned()));
     Ok((overview, obstacles))
 }

@@ -67,7 +67,10 @@ pub(crate) fn judge(
         };
     }
     if !all_known {
-        let detail = format!("only {} could be asked what it had committed", names(positions.keys()));
+        let detail = match positions.is_empty() {
+            true => "no node has said yet what it has committed".to_owned(),
+            false => format!("only {} could be asked what it had committed", names(positions.keys())),
+        };
         return Verdict::NotYet { detail, behind };
     }
     let unsettled = reports

@@ -171,7 +171,7 @@ pub(super) fn of_other_cells(view: &View) -> Vec<String> {
     let down = members.filter(|(_, it)| it.state == Health::Failed);
     down.map(|(cell, it)| {
         format!(
-            "{} of cell {cell} is down; hint: `synapsectl status` on a node of that cell",
+            "{} of cell {cell} is down; hint: `synapsectl status --via NODE` asks another node of that cell",
             it.node
         )
     })
