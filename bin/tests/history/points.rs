@@ -36,7 +36,10 @@ fn store(cluster: &Cluster, cell: &Cell) -> String {
 pub(crate) fn configure(cluster: &Cluster, cell: &Cell) {
     let (store, path) = (store(cluster, cell), &cluster.node(archiver(cell)).config);
     fs::create_dir_all(&store).unwrap();
-    fs::set_permissions(&store, fs::Permissions::from_mode(0o777)).unwrap();
+    // Beside its own folder the daemon notes which cell that is of.
+    for folder in [&store, &archives(cluster)] {
+        fs::set_permissions(folder, fs::Permissions::from_mode(0o777)).unwrap();
+    }
     let config = fs::read_to_string(path).unwrap();
     fs::write(path, format!("{config}\n[archive]\nstore = \"{store}\"\n")).unwrap();
 }
@@ -100,8 +103,10 @@ async fn to_moments(stage: &Stage, settings: &Settings, began: SystemTime) -> Ve
     let (mut random, span) = (StdRng::seed_from_u64(settings.seed), began.elapsed().unwrap());
     let (store, bin) = (archives(&stage.cluster), Server::Major(settings.major).bin());
     let dsn = format!("host=127.0.0.1 port={} user=app dbname=app", stage.endpoints()[0].0[0]);
+    // It belongs to a user who may run a server.
+    let scratch = stage.cluster.node("n1").data_dir.with_file_name("");
     let (mut found, mut states, mut refused) = (Vec::new(), Vec::new(), 0);
-    while states.len() < settings.restores && refused <= settings.restores {
+    while states.len() < settings.restores && refused <= states.len() + 5 {
         let at = humantime::format_rfc3339_micros(began + span.mul_f64(random.random())).to_string();
         let rows = [
             "table",
@@ -114,7 +119,8 @@ async fn to_moments(stage: &Stage, settings: &Settings, began: SystemTime) -> Ve
             &at,
         ];
         let places = ["--dsn", &dsn, "--store", &store, "--pg-bin", bin.to_str().unwrap()];
-        match stage.ctl("n1").run(&[&rows[..], &places].concat()).await {
+        let scratch = ["--scratch", scratch.to_str().unwrap()];
+        match stage.ctl("n1").run(&[&rows[..], &places, &scratch].concat()).await {
             Ok(()) => states.push(BTreeSet::from_iter(
                 stage.pairs("SELECT account, balance FROM accounts").await,
             )),
