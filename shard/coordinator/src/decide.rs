@@ -7,7 +7,7 @@ use synapse_shard_classify::Verdict;
 use synapse_shard_map::{Found, Needs, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
 use synapse_shard_relay::wire::{formats, values};
-use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Step};
+use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Status, Step};
 use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Schema, Target, Values};
 use synapse_shard_sql::{Broadcast, Obstacle, Route};
 
@@ -168,8 +168,16 @@ pub(crate) enum Held {
 }
 
 /// Holds a statement back while the catalogue cannot explain its names.
+///
+/// So is the first schema change of a block. The server locks a table to print its policies, so the reading of the catalogue
+/// would wait for that block, and its next statement for the reading.
 pub(crate) fn usable_route(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<Arc<Route>, Stalled> {
-    let is_usable = |route: &Arc<Route>| !route.is_outdated || turn.state.find(EVERYTHING) == Found::Cell(turn.cell());
+    let overtakes = verdict.route.as_ref().is_some_and(|route| route.overtakes_catalog)
+        && turn.exchange().block == Status::InBlock
+        && !turn.distributed().broadcasting.has_begun();
+    let is_usable = |route: &Arc<Route>| {
+        !(route.is_outdated || overtakes) || turn.state.find(EVERYTHING) == Found::Cell(turn.cell())
+    };
     if let Some(route) = verdict.route.clone().filter(is_usable) {
         return Ok(route);
     }

@@ -111,6 +111,8 @@ pub struct Route {
     pub shares_keys: bool,
     /// Whether the text needs all shards because it has names, and the catalogue is outdated.
     pub is_outdated: bool,
+    /// Whether the text changes the schema, and the catalogue is outdated.
+    pub overtakes_catalog: bool,
     /// Whether a text with other literals or comments might have another route.
     pub literals_matter: bool,
 }
@@ -166,6 +168,7 @@ impl Route {
             route.literals_matter = true;
             route.is_outdated |= tables.is_none();
         }
+        route.overtakes_catalog = tables.is_none() && route.broadcast >= Broadcast::Block;
         // Migrations outdate the catalogue, and where their transactions end does not depend on it.
         route.script = match tables {
             None if tree.len() == 1 => None,

@@ -66,12 +66,14 @@ const TIMED: &str = r"
              GROUP BY c.oid, 1, 2 HAVING bool_or(is_timed)) AS timed
       JOIN pg_namespace n ON n.oid = relnamespace AND nspname <> 'synapse' GROUP BY 1, 3, 4";
 /// The key of one partition counts for the tables above it. A trigger in PL/pgSQL is believed if its source gives none of the key's columns a value.
+/// `pg_partition_tree` would wait for the locks of a migration.
 const CHECKED_KEYS: &str = r"
     SELECT DISTINCT relname::text, columns::text[], a.attname::text,
            (SELECT count(*) FROM pg_attribute b WHERE attrelid = root AND b.attnum BETWEEN 1 AND drawn - 1 AND NOT attisdropped),
            EXISTS (SELECT FROM pg_attribute WHERE attrelid = relation AND attname = ANY (columns) AND attgenerated <> '')
            OR EXISTS (SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_language l ON l.oid = prolang
-                       WHERE tgrelid = ANY (relation || ARRAY(SELECT relid::oid FROM pg_partition_tree(relation)))
+                       WHERE tgrelid = ANY (ARRAY(WITH RECURSIVE below (member) AS (SELECT relation::oid UNION SELECT inhrelid
+                                                    FROM pg_inherits JOIN below ON inhparent = member) TABLE below))
                          AND tgtype & 3 = 3 AND NOT tgisinternal
                          AND (lanname <> 'plpgsql' AND proname <> 'moddatetime'
                               OR prosrc ~* '\minto\s+(strict\s+)?new\M|\mnew\s*:?=|\mreturn\s+(?!(new|old|null)\s*;)\S'
