@@ -57,7 +57,7 @@ pub use error::{Error, Result};
 pub use lineage::lineage;
 pub use options::{Action, Durability, Duties, Existing, Options, Relocation, Timeline};
 pub use plan::{Contents, Disk, Moved, Plan, Wal};
-pub use programs::programs_of;
+pub use programs::{programs_of, version_of};
 pub use rescue::unarchived;
 pub use restore::{Progress, Restore};
 pub use start::{Reached, Replay, Standing, Starting};

@@ -18,7 +18,9 @@ pub fn programs_of(major: u32, program: &str) -> Option<PathBuf> {
     places.find(|place| version_of(&place.join(program)) == Some(major))
 }
 
-fn version_of(program: &Path) -> Option<u32> {
+/// The major version of one of PostgreSQL's programs.
+#[must_use]
+pub fn version_of(program: &Path) -> Option<u32> {
     let output = Command::new(program).arg("--version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let version = text.split(' ').nth(2)?;

@@ -257,7 +257,10 @@ fn progress(it: &Rebalancing) -> Option<String> {
 }
 
 fn note(cell: &Status) -> Option<String> {
-    let failure = || Some(format!("its last move has failed: {}", cell.progress.failure.as_ref()?));
+    let failure = || match cell.progress.failure.as_deref()? {
+        "it was cancelled" => Some("its last move was cancelled".to_owned()),
+        why => Some(format!("its last move has failed: {why}")),
+    };
     let is_apart =
         || (cell.added == Some(false)).then(|| format!("not added; hint: synapsectl cell add {}", cell.name));
     doing(cell).or_else(is_apart).or_else(failure)

@@ -19,11 +19,36 @@ restart_when_asked 2
 ready 2
 soon ctl 1 cell add b --confirm
 soon ctl 1 shard rebalance --confirm
+says 'b1 of cell b runs' ctl 1 cell restore b --confirm
+says 'there is no cell c' ctl 1 cell restore c --confirm
+
+# A migration follows another at once. The endpoint still reads the catalogue, and the server locks a table to print its policy.
+bank 'CREATE TABLE secret (aid int PRIMARY KEY); SELECT synapse.shard_table($$secret$$, $$aid$$); ALTER TABLE secret ENABLE ROW LEVEL SECURITY;
+  CREATE POLICY own ON secret USING (aid = current_setting($$app.aid$$)::int)'
+for i in 1 2 3; do
+  psql "$(cat address)" --quiet --set=ON_ERROR_STOP=1 -c "ALTER TABLE secret ADD a$i int" -c BEGIN -c "ALTER TABLE secret ADD b$i int" \
+    -c "UPDATE secret SET b$i = 1" -c COMMIT
+done
+
+# A table with rows was forgotten. These are the steps of the manual.
+bank 'CREATE TABLE visit (aid int, day int); INSERT INTO visit SELECT n, 1 FROM generate_series(1, 100) AS n'
+psql "$(cat address)" --quiet --set=ON_ERROR_STOP=1 -c 'CREATE TABLE aside AS TABLE visit' -c 'TRUNCATE visit' \
+  -c "SELECT synapse.shard_table('visit', 'aid')" -c 'INSERT INTO visit OVERRIDING SYSTEM VALUE TABLE aside' -c 'DROP TABLE aside'
+is 100 bank 'SELECT count(*) FROM visit'
+is t sql 2 'SELECT count(*) BETWEEN 10 AND 90 FROM visit'
+bank 'DROP TABLE secret, visit'
+
+# A pin is taken away by the number that `cell list` shows.
+shard=$(sql 2 'SELECT synapse.shard_of(min(aid)) FROM note')
+soon ctl 1 shard pin --shard "$shard" --to b --confirm
+says "shard $shard is pinned" ctl 1 cell list
+says 'is not pinned*--shard' ctl 1 shard unpin "$shard"
+soon ctl 1 shard unpin --shard "$shard" --confirm
+says 'is not pinned' ctl 1 shard unpin --shard "$shard"
+says 'b1 is in cell b*--via' ctl 1 writer move --to b1
 soon ctl 1 shard move 0-7 --to b --confirm
 soon ctl 1 shard move 8-15 --to main --confirm
 has_point 1 2
-says 'b1 of cell b runs' ctl 1 cell restore b --confirm
-says 'there is no cell c' ctl 1 cell restore c --confirm
 
 # A bad UPDATE of a sharded table.
 notes() { bank 'SELECT md5(string_agg(note::text, $$ $$ ORDER BY aid)) FROM note'; }

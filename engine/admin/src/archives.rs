@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::target::{Moment, Side, Target};
-use synapse_backup_restore::{Options, Restore, Starting, command, programs_of};
+use synapse_backup_restore::{Options, Restore, Starting, command, programs_of, version_of};
 use synapse_backup_store::{KeyFile, Store, StoreUrl};
 use synapse_bin_console::Progress;
 use synapse_engine_identity::CellName;
@@ -38,7 +38,8 @@ pub(crate) struct Chosen {
     pub(crate) nameplate: Option<Nameplate>,
     pub(crate) restore: Restore,
     pub(crate) url: StoreUrl,
-    programs: PathBuf,
+    /// The major version, if its programs are missing. An archive that is only read needs none.
+    programs: Result<PathBuf, u32>,
 }
 
 impl Archives {
@@ -162,7 +163,13 @@ impl Archives {
     pub(crate) async fn prepare(&self, nameplate: Option<Nameplate>, options: Options) -> anyhow::Result<Chosen> {
         let (archive, url) = self.archive(nameplate.as_ref()).await?;
         let major = archive.identity().major;
-        let programs = self.programs.clone().or_else(|| programs_of(major, "postgres"));
+        // Cells may have different versions.
+        let fits = |it: &PathBuf| version_of(&it.join("postgres")).is_none_or(|version| version == major);
+        let programs = self
+            .programs
+            .clone()
+            .filter(fits)
+            .or_else(|| programs_of(major, "postgres"));
         // The server's PATH may differ from ours.
         let fetch = std::env::current_exe()?.with_file_name("wal-archive");
         anyhow::ensure!(fetch.exists(), "{} is missing; hint: install it", fetch.display());
@@ -188,9 +195,7 @@ impl Archives {
                 },
             )
             .await?,
-            programs: programs.with_context(|| {
-                format!("PostgreSQL {major} is not installed; hint: --pg-bin names the directory of pg_ctl")
-            })?,
+            programs: programs.ok_or(major),
             nameplate,
             url,
         })
@@ -205,7 +210,14 @@ fn listed(all: &[Nameplate]) -> String {
 }
 
 impl Chosen {
+    pub(crate) fn programs(&self) -> anyhow::Result<&Path> {
+        self.programs.as_deref().map_err(|major| {
+            anyhow::anyhow!("PostgreSQL {major} is not installed; hint: --pg-bin names the directory of its pg_ctl")
+        })
+    }
+
     pub(crate) async fn write(&self) -> anyhow::Result<()> {
+        self.programs()?;
         let progress = Progress::new("restoring");
         let told = |now| match now {
             synapse_backup_restore::Progress::Reading { done, total } => progress.bytes("files", done, Some(total)),
@@ -218,10 +230,10 @@ impl Chosen {
 
     /// Returns when recovery has reached its target.
     pub(crate) async fn start(&self, directory: &Path, options: String, user: &str) -> anyhow::Result<()> {
-        let psql = self.programs.join("psql");
+        let psql = self.programs()?.join("psql");
         let starting = Starting {
             psql: if psql.exists() { psql } else { "psql".into() },
-            bin: self.programs.clone(),
+            bin: self.programs()?.to_owned(),
             log: directory.join("pitr-restore.log"),
             user: Some(user.to_owned()),
             options,

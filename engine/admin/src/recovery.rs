@@ -108,6 +108,7 @@ impl Recovery {
                 None => bail!("the archives have no restore point of several cells by then; hint: leave --cell out"),
             },
         };
+        chosen.programs()?;
         Ok(Recovery {
             archives,
             chosen,

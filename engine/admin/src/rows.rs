@@ -173,6 +173,10 @@ impl Rows {
             share != Share::Routed || self.changed_until.is_none(),
             "rows that move between cells do not show when they were written; hint: leave out --changed-until, and narrow --where"
         );
+        ensure!(
+            share != Share::Routed || !old::has_subquery(&self.condition),
+            old::OWN_ROW_ONLY
+        );
         let column = |row: &tokio_postgres::Row| Column {
             name: row.get(0),
             is_fixed: row.get(1),

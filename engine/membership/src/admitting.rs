@@ -226,7 +226,7 @@ fn cell_for(state: &State, node: Option<NodeId>, named: Option<CellName>) -> Res
             )))
         }
         (None, Some(named)) if has_ended(named) => Err(NotChanged::Refused(format!(
-            "the last node of cell {named} was removed, and no cell has that name again; hint: choose another, or bring it back with `synapsectl cell restore {named}`"
+            "the last node of cell {named} was removed, and no cell has that name again; hint: choose another. If it was lost with its shards, bring it back with `synapsectl cell restore {named}`"
         ))),
         (own, named) => Ok(named.or(own.map(|(_, cell)| cell).filter(|cell| !cell.is_main()))),
     }

@@ -216,7 +216,7 @@ impl Roster {
         }
         let obstacle = || {
             format!(
-                "no other cell serves the shards {left}; hint: unpin the keys that `synapsectl cell list` shows there, and run `synapsectl cell drain {cell}`"
+                "no other cell serves the shards {left}; hint: run `synapsectl shard unpin --shard NUMBER` for those that are pinned, and `synapsectl cell drain {cell}`"
             )
         };
         Ok(Vec::from_iter((left != ShardSet::EMPTY).then(obstacle)))

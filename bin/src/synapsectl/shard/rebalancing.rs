@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
-use synapse_bin_console::Output;
+use synapse_bin_console::columns::listed;
+use synapse_bin_console::{Output, narrate};
 use synapse_shard_cells::{Cell, Rebalancing};
 use synapse_shard_tables::Location;
 
@@ -28,13 +29,16 @@ pub(crate) struct Rebalance {
     confirm: bool,
 }
 
-/// A key whose shard is pinned or unpinned.
+/// The shard that is pinned or unpinned.
 #[derive(Args)]
 #[group(skip)]
 pub(crate) struct Pin {
     /// A value of a shard key
     #[arg(allow_negative_numbers = true)]
     key: String,
+    /// KEY is the number of a shard, as `cell list` shows it
+    #[arg(long)]
+    shard: bool,
     /// Store that, and even the cells
     #[arg(long)]
     confirm: bool,
@@ -48,12 +52,27 @@ impl Rebalance {
 }
 
 impl Pin {
-    /// A key has a shard for each type of shard keys that can have it.
     pub(super) async fn run(self, cell: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
-        let (found, _) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&self.key)))?;
-        let shards = BTreeSet::from_iter(found.iter().map(|it| it.shard));
+        let shards = self.shards(reach)?;
+        let (Rebalancing { settings, .. }, _) = reach.ask("/v1/shards/rebalancing")?;
+        if cell.is_none() && settings.pins.keys().all(|it| !shards.contains(&u16::from(*it))) {
+            narrate("warning: that shard is not pinned; hint: for a number that `cell list` shows, add --shard");
+        }
         let pins = serde_json::Map::from_iter(shards.iter().map(|it| (it.to_string(), json!(cell))));
         rebalance(reach, output, &json!({ "pins": pins }), self.confirm).await
+    }
+
+    /// A key has a shard for each type of shard keys that can have it.
+    fn shards(&self, reach: &Reach) -> anyhow::Result<BTreeSet<u16>> {
+        let key = &self.key;
+        if self.shard {
+            let no_shard = |_| Failure::new(Exit::Usage, format!("{key}: expected a shard from 0 to 255"));
+            return Ok([key.parse::<u8>().map_err(no_shard)?.into()].into());
+        }
+        let (found, _) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(key)))?;
+        let shards = BTreeSet::from_iter(found.iter().map(|it| it.shard));
+        narrate(&format!("the key {key} is in shard {}", listed(&shards)));
+        Ok(shards)
     }
 }
 
@@ -86,8 +105,9 @@ fn left_over(reach: &Reach, change: &Value) -> anyhow::Result<String> {
             return Some(format!("cell {name} is not added, so it gets none\n"));
         }
         let is_drained = change["capacities"][name.as_str()] == 0;
-        (is_drained && !shards.is_empty())
-            .then(|| format!("cell {name} keeps the pinned shards {shards}; hint: synapsectl shard unpin\n"))
+        (is_drained && !shards.is_empty()).then(|| {
+            format!("cell {name} keeps the pinned shards {shards}; hint: synapsectl shard unpin --shard NUMBER\n")
+        })
     };
     Ok(cells.iter().filter_map(note).collect())
 }

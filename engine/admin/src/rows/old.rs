@@ -12,6 +12,7 @@ use crate::partial::{Share, is_endpoint, require_all_old_rows, share};
 use crate::scratch::{Scratch, Scratches};
 use crate::survey::require_fit;
 
+pub(super) const OWN_ROW_ONLY: &str = "each cell is read by itself, so --where can look at no other row of a table; hint: list the keys, as in 'id IN (1, 2)'";
 /// The last column is the condition that a row is no stray of a move.
 const CELL: &str = "SELECT synapse.own_cell(), synapse.served()::text, (SELECT coalesce(jsonb_object_agg(cell, digest), '{}')::text FROM synapse.digests), \
     synapse.spell_served(nspname, relname) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass($1)";
@@ -137,7 +138,7 @@ impl Old {
             .context("cannot read the old rows")?;
         ensure!(
             !has_subquery(condition) && self.client.query_opt(OTHER_TABLE, &[name]).await?.is_none(),
-            "each cell is read by itself, so --where can look at no other row of a table; hint: list the keys, as in 'id IN (1, 2)'"
+            OWN_ROW_ONLY
         );
         Ok(())
     }
@@ -165,7 +166,7 @@ impl Old {
 }
 
 /// Words in plain quotes are passed over. With other quotes it may say yes too often.
-fn has_subquery(condition: &str) -> bool {
+pub(super) fn has_subquery(condition: &str) -> bool {
     let is_plain = !condition.contains(['\\', '$', '"', '/']) && !condition.contains("--");
     let code = condition.split('\'').step_by(if is_plain { 2 } else { 1 });
     let mut words = code.flat_map(|it| it.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));

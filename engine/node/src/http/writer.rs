@@ -40,7 +40,14 @@ pub(crate) struct Moved {
 pub(crate) async fn move_to(daemon: Arc<Daemon>, request: MoveRequest) -> Result<Json<Moved>, Failure> {
     let MoveRequest { to, timeout_ms, force } = request;
     if let Some(node) = to.filter(|node| !daemon.shared.nodes().contains(node)) {
-        return Err(Failure::unknown(format!("{node} is no member")).hint("`synapsectl node list` shows the members"));
+        return Err(match daemon.membership.state().and_then(|it| it.cell_of(node)) {
+            Some(cell) if cell != daemon.shared.cell() => {
+                Failure::unknown(format!("{node} is in cell {cell}")).hint("name it with --via too")
+            }
+            Some(_) | None => {
+                Failure::unknown(format!("{node} is no member")).hint("`synapsectl node list` shows the members")
+            }
+        });
     }
     if timeout_ms > Some(TIMEOUT_MS_MAX) {
         return Err(Failure::usage(

@@ -52,7 +52,7 @@ pub(super) enum Refusal {
     Unexpected,
     #[error("capture would not know that it has a carrier")]
     Unmarked,
-    #[error("it has changed {0}, which is not sharded")]
+    #[error("it has changed {0}, which is not sharded, or is sharded only by this transaction")]
     NotSharded(String),
     #[error("it has changed a row of {0} that is larger than 64 MB as text")]
     RowTooLarge(String),
