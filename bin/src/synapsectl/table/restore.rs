@@ -109,7 +109,13 @@ impl Restore {
         let Some(plan) = plan else {
             return Ok(Exit::Interrupted);
         };
-        let plan = plan.map_err(|error| Failure::new(Exit::No, explain(&error)))?;
+        // The hints of a restore name the options of `pitr-restore`.
+        let own_words = |error| {
+            explain(&error)
+                .replace("--target-time", "--at")
+                .replace(" or --latest", "")
+        };
+        let plan = plan.map_err(|error| Failure::new(Exit::No, own_words(error)))?;
         output.print(&plan, || plan.to_string())?;
         let is_done = plan.done || plan.updated + plan.inserted == 0;
         ensure!(is_done, Failure::unconfirmed("no row was written"));
