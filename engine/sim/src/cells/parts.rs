@@ -215,7 +215,10 @@ impl Host for Writer {
     }
 
     async fn take(&self, part: PreparedBranch, commits: bool) -> Result<(), ()> {
-        if !commits {
+        // The discard needs the quorum, which stops a former writer before it comes to the rollback.
+        if !commits && self.world.has(Mutant::RolledBackWithCarrier) && self.term.node.carrier(part.id).is_some() {
+            return Ok(());
+        } else if !commits {
             self.world.trace(
                 self.number,
                 format_args!("term {} discards {:?}", self.term.number, part.id),

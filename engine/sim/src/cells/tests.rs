@@ -1,6 +1,8 @@
 use super::{Counts, Event, Law, Mutant, Setup, run};
 
 const SEEDS: u64 = 2_000;
+/// Seeds that show the rarest flaws. They only shorten the search: a change of the world may make them ordinary ones.
+const RARE: [u64; 2] = [18_108, 33_571];
 
 /// Some seed breaks this law with the flaw, and none without it.
 fn find(flawed: Setup, law: Law, mut seeds: impl Iterator<Item = u64>) {
@@ -25,7 +27,7 @@ fn find_each(mutants: &[(Mutant, Law)]) {
                 ..Setup::default()
             },
             law,
-            0..20 * SEEDS,
+            RARE.into_iter().chain(0..20 * SEEDS),
         );
     }
 }
