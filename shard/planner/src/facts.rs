@@ -78,9 +78,9 @@ pub(crate) struct RelationFacts {
     pub(crate) is_partitioned: bool,
     #[serde(default)]
     pub(crate) has_row_security: bool,
-    /// Whether the role may update one of its columns.
+    /// Whether the role may update one of its columns. The schema of 0.2.0 does not say.
     #[serde(default)]
-    pub(crate) may_update: bool,
+    pub(crate) may_update: Option<bool>,
     /// Of a materialised view that is to be refreshed: its query, and whether the role is its owner.
     #[serde(default)]
     pub(crate) query: Option<String>,

@@ -67,9 +67,10 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
 fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts, site: Site) -> Option<Identity> {
     // A lock needs the right and the policies of an `UPDATE`.
     let is_update = matches!(planner.model[STATEMENT].node, Node::UpdateStmt(_));
-    let may_lock = is_update || table.may_update && !table.has_row_security;
-    let (keys, lock) = (table.key_columns(), " FOR NO KEY UPDATE");
-    if may_lock && !keys.is_empty() {
+    let may_lock = is_update || table.may_update == Some(true) && !table.has_row_security;
+    let (keys, lock) = (table.key_columns(), if may_lock { " FOR NO KEY UPDATE" } else { "" });
+    // The schema of 0.2.0 has no other way to lock. There the write itself locks the rows, as in that version.
+    if (may_lock || table.may_update.is_none()) && !keys.is_empty() {
         let name = |at| planner.model.name_of(Column { item: target, at });
         let tested = keys.into_iter().map(name).collect::<Option<Vec<_>>>()?;
         // Two such fragments lock in one order, wherever their snapshots have the rows.
@@ -95,7 +96,7 @@ fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts,
     }
     Some(Identity {
         found,
-        lock: if may_lock { lock } else { "" }.to_owned(),
+        lock: lock.to_owned(),
         tested,
     })
 }

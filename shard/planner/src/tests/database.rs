@@ -25,7 +25,7 @@ pub(super) type Definition = (&'static str, Stored, &'static str);
 const BY_K: Stored = Stored::Sharded("k", KeyType::Integer);
 
 /// `o.e_id` refers to `e.id`. `secret` has row security, `locked` may not be updated, and `twice` is a generated column.
-pub(super) const RELATIONS: [Definition; 21] = [
+pub(super) const RELATIONS: [Definition; 22] = [
     ("a", BY_K, "*k n t"),
     ("e", BY_K, "*id k m"),
     ("o", BY_K, "*id k e_id total twice"),
@@ -33,6 +33,7 @@ pub(super) const RELATIONS: [Definition; 21] = [
     ("d", Stored::Sharded("device", KeyType::Uuid), "*device n"),
     ("secret", BY_K, "*k n"),
     ("locked", BY_K, "*k n"),
+    ("released", BY_K, "*k n"),
     ("audited", BY_K, "*k n"),
     ("guarded", BY_K, "*k n"),
     ("r", Stored::Reference, "*g label x"),
@@ -171,7 +172,7 @@ fn described(&(name, stored, columns): &Definition) -> Value {
     relation["columns"] = columns.split(' ').map(column).collect();
     relation["is_partitioned"] = (name == "d").into();
     relation["has_row_security"] = (name == "secret").into();
-    relation["may_update"] = (name != "locked").into();
+    relation["may_update"] = (name != "released").then_some(name != "locked").into();
     relation
 }
 
