@@ -103,6 +103,9 @@ async fn an_update_that_lacks_a_large_value_brings_a_deleted_row_back_whole() {
 #[tokio::test]
 async fn a_node_that_is_starting_does_not_say_that_a_row_is_gone() {
     let mut cluster = prepared().await;
+    // No journal has these values, so n1 has to ask for them.
+    let fill = "ALTER TABLE big ADD c text; ALTER TABLE big ALTER c TYPE text USING repeat('x', 1 << 20)";
+    cluster.ddl(fill).await;
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'relation'";
     let (applier, start) = (cluster.session("n1").await, cluster.session("n2").await);
     cluster.hold_all().await;
