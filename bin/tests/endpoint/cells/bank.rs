@@ -134,6 +134,12 @@ async fn write(client: u32, ports: Vec<u16>, stop: Arc<AtomicBool>, commits: Arc
     told
 }
 
+/// The other cells may not have settled yet.
+pub(super) async fn verify_own_cell(cluster: &Cluster, node: &str) {
+    let cell = cluster.value(node, "SELECT synapse.own_cell()").await.unwrap();
+    has(&cluster.ctl(node, &["verify", "--cell", &cell]).await, "exit 0");
+}
+
 /// No transfer is half there, each is there as its client was told, and nothing of a commit is left on any node.
 pub(super) async fn audit(cluster: &Cluster, cells: &[&[&str]], told: &Told) {
     let mut entries = BTreeMap::<u32, u32>::new();
@@ -146,7 +152,7 @@ pub(super) async fn audit(cluster: &Cluster, cells: &[&[&str]], told: &Told) {
             assert_eq!(cluster.number(node, UNBALANCED).await, 0, "{node}");
         }
         if nodes.len() > 1 {
-            has(&cluster.ctl(nodes[0], &["verify"]).await, "exit 0");
+            verify_own_cell(cluster, nodes[0]).await;
         }
         let session = cluster.session(nodes[0]).await;
         for row in session.query("SELECT transfer::oid FROM entries", &[]).await.unwrap() {

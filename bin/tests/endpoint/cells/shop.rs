@@ -151,7 +151,7 @@ impl Shop {
         plain.batch_execute(&self.statements.join(";")).await.unwrap();
         let (mut rows, mut ids) = (Vec::new(), Vec::new());
         for nodes in &self.cells {
-            crate::has(&cluster.ctl(nodes[0], &["verify"]).await, "exit 0");
+            super::bank::verify_own_cell(cluster, nodes[0]).await;
             for node in nodes {
                 cluster.until_value(node, LEFT_OVER, "0").await;
                 assert_eq!(cluster.number(node, STRAYS).await, 0, "{node}");

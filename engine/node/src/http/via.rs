@@ -15,7 +15,9 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_membership::presence::Health;
 use synapse_engine_membership::{Malformed, Respondent, Response as Answer, Subject};
+use synapse_wal_retry::{Schedule, poll};
 
 use super::failure::{Failure, nothing_here};
 use super::routes;
@@ -26,6 +28,9 @@ use crate::status::Glance;
 const BODY_BYTES_MAX: usize = 6 << 20;
 /// A comparison may take so long. The link to a node that is lost ends much sooner.
 const ANSWER_MAX: Duration = Duration::from_secs(24 * 3_600);
+const LINK_POLL: Duration = Duration::from_millis(50);
+/// How long a request waits for the link to a member that is not known to be down.
+const LINK_MAX: Duration = Duration::from_secs(10);
 
 /// What one node asks of another for an operator. Each names the type of its answer.
 #[derive(Serialize, Deserialize)]
@@ -85,6 +90,7 @@ pub(super) async fn forward(
     {
         _ if node == daemon.shared.me.node => answer(daemon, &uri, body).await?,
         Some(member) => {
+            await_link(&daemon, member).await;
             let asked = daemon
                 .membership
                 .request(member, &Question::Http { uri, body }, ANSWER_MAX)
@@ -99,6 +105,15 @@ pub(super) async fn forward(
         .status(answered.status)
         .header(CONTENT_TYPE, answered.media_type);
     response.body(answered.body.into()).map_err(Failure::unreachable)
+}
+
+/// After a restart of either node, the other takes a moment to dial again.
+async fn await_link(daemon: &Daemon, member: Origin) {
+    let is_settled = || async {
+        let membership = &daemon.membership;
+        membership.post.linked().contains(&member) || membership.health().get(&member.node) == Some(&Health::Failed)
+    };
+    poll("a link", Schedule::every(LINK_POLL).within(LINK_MAX), is_settled).await;
 }
 
 async fn answer(daemon: Arc<Daemon>, uri: &str, body: Option<String>) -> Result<Answered, Failure> {
