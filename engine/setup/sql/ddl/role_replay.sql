@@ -50,6 +50,18 @@ AS $$
      WHERE p_name ~ '^(search_path|temp_tablespaces|\w+_preload_libraries)$'
 $$;
 
+-- No SECURITY DEFINER function may name the settings `role` and `session_authorization`. So they have another name
+-- while the statement runs.
+CREATE OR REPLACE FUNCTION synapse.rename_setting(p_role name, p_old text, p_new text) RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE pg_db_role_setting
+       SET setconfig = ARRAY(SELECT coalesce(nullif(option_name, p_old), p_new) || '=' || option_value
+                               FROM pg_options_to_table(setconfig))
+     WHERE setrole = coalesce(to_regrole(quote_ident(p_role))::oid, 0)
+       AND p_old IN (SELECT option_name FROM pg_options_to_table(setconfig))
+$$;
+
 -- A change without a value removes something. Key words come from the peer's catalogue, never from its users.
 CREATE OR REPLACE FUNCTION synapse.role_statement(p_kind text, p_role name, p_item text, p_value jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
@@ -78,6 +90,12 @@ BEGIN
                                          ' '))
                   FROM jsonb_each_text(p_value));
     WHEN 'setting', 'setting here' THEN
+        IF p_item IN ('role', 'session_authorization') THEN
+            RETURN format('SELECT synapse.rename_setting(%L, %L, %L); %s; '
+                          'SELECT synapse.rename_setting(%1$L, %3$L, %2$L)',
+                          p_role, p_item, 'synapse.renamed',
+                          synapse.role_statement(p_kind, p_role, 'synapse.renamed', p_value));
+        END IF;
         RETURN format('ALTER ROLE %s %s SET %s = %s',
                       coalesce(quote_ident(p_role), 'ALL'), CASE p_kind WHEN 'setting here' THEN 'IN ' || v_here END,
                       (SELECT string_agg(quote_ident(part), '.') FROM string_to_table(p_item, '.') AS part),
