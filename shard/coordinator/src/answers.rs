@@ -3,7 +3,7 @@
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Control;
 use synapse_shard_map::Shard;
-use synapse_shard_relay::wire::{Field, Response, text};
+use synapse_shard_relay::wire::{Field, FromServer, Response, text};
 use synapse_shard_relay::{Problem, Stalled, Status, effects};
 
 use crate::coordinator::Task;
@@ -159,7 +159,9 @@ pub(crate) fn takes_ready(turn: &mut Turn<'_>, status: Status) -> bool {
     let is_check_due = turn.state.distributed().is_some_and(|all| all.is_check_due);
     let Stalled = match (is_open, is_implicit) {
         (true, _) if turn.state.progress.framing.take_commit() => {
-            turn.exchange().owed = Some(b"COMMIT\0".to_vec());
+            if let Some(tag) = turn.exchange().owed.replace(b"COMMIT\0".to_vec()) {
+                turn.binding.relay.show(FromServer::CommandComplete, &tag);
+            }
             commit::begin(turn)
         }
         (true, true) => commit::begin(turn),

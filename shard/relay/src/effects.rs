@@ -24,7 +24,12 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
         match session_effect {
             SessionEffect::Taint => binding.backend.taint = binding.backend.taint.max(Taint::State),
             SessionEffect::TaintsPlans => binding.backend.taint = Taint::Plans,
-            SessionEffect::Inspect(suspicion, settings) => inspect::suspect(binding, *suspicion, settings),
+            SessionEffect::Inspect(suspicion, settings) => {
+                if *suspicion == Suspicion::Unproven && !session_effects.contains(&SessionEffect::Draws) {
+                    sequences::may_draw(binding);
+                }
+                inspect::suspect(binding, *suspicion, settings);
+            }
             SessionEffect::Reinterprets => binding.relay.transaction.reinterprets = true,
             SessionEffect::BindsTypes => handover::binds_types(binding),
             SessionEffect::NewCode => inspect::inspection(binding).may_have_new_code = true,

@@ -36,6 +36,13 @@ pub(crate) fn draws(binding: &mut Binding<'_>) {
     }
 }
 
+/// A utility statement may draw in an event trigger, or for a new column. Mostly it does not, so the client keeps its values.
+pub(crate) fn may_draw(binding: &mut Binding<'_>) {
+    let own = (binding.relay.id, binding.relay.draws);
+    let is_mixed = binding.backend.last_draw.is_some_and(|last| last != own);
+    binding.backend.last_draw = Some(if is_mixed { NO_CLIENT } else { own });
+}
+
 /// A transaction that has written may ask for a value that it has just drawn. It draws again, among its own values.
 pub(crate) fn reads_last_values(binding: &mut Binding<'_>) -> Sent {
     if matches!(binding.relay.last_values, LastValues::Mixed | LastValues::Discarded) {

@@ -9,7 +9,9 @@ AS $$
         SELECT p.oid, proname, prolang, lower(coalesce(pg_get_function_sqlbody(p.oid), prosrc)) AS source
           FROM pg_proc p
          WHERE p.oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
-           AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'e')))
+           -- The constructors of a range are parts of it.
+           AND NOT EXISTS (SELECT FROM pg_depend
+                            WHERE (classid, objid) = (p.tableoid, p.oid) AND deptype IN ('e', 'i')))
     SELECT proname
       FROM own JOIN pg_language l ON l.oid = prolang
      WHERE own.oid = ANY (p_functions)
