@@ -33,6 +33,8 @@ struct Status {
     membership: Option<crate::node::Members>,
     problems: Vec<String>,
     warnings: Vec<String>,
+    #[serde(default)]
+    notes: Vec<String>,
     peers: Vec<Peer>,
     #[serde(default)]
     other_nodes: Vec<others::OtherNode>,
@@ -122,6 +124,7 @@ fn text(status: &Status) -> String {
     )];
     lines.extend(status.problems.iter().map(|it| format!("PROBLEM: {it}")));
     lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
+    lines.extend(status.notes.iter().map(|it| format!("note: {it}")));
     lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
     lines.extend(status.writer.iter().map(|it| format!("writer     {it}")));
     lines.extend(status.sharding.iter().flat_map(crate::cell::lines));

@@ -58,5 +58,8 @@ are_right
 ask "$(endpoint 2)" "BEGIN; CREATE TYPE shade AS ENUM ('red'); ALTER TYPE shade ADD VALUE 'blue'; CREATE EXTENSION ltree;
   CREATE TYPE period AS RANGE (subtype = time); ALTER TABLE item ADD shade shade DEFAULT 'blue', ADD path ltree; COMMIT"
 have_the_same 3 2 4
+is 'BEGIN CREATE TYPE COMMIT' eval "psql \"\$(endpoint 2)\" --no-psqlrc --command='BEGIN; CREATE TYPE tint AS ENUM (); COMMIT' | xargs"
+# The constructors of a range have no query.
+ask "$(endpoint 2)" 'BEGIN; CREATE TABLE part (id int PRIMARY KEY REFERENCES item); INSERT INTO part VALUES (1); COMMIT'
 is '20|blue' ask "$(endpoint 4)" 'SELECT count(*), max(shade) FROM item'
 are_right

@@ -16,6 +16,46 @@ oid_of() { sql "$1" "SELECT '$2'::regtype::oid"; }
 } >given
 is 4 eval "sort -u given | awk '\$1 >= 2 ^ 30' | wc -l"
 
+# Tables and views have row types, however they are made. A view that is replaced keeps its OID.
+board=$(oid_of 1 board)
+sql 2 "CREATE TABLE made AS SELECT 1 AS n; SELECT 1 AS n INTO chosen; CREATE MATERIALIZED VIEW kept AS TABLE made;
+  CREATE TABLE whole (n int PRIMARY KEY) PARTITION BY LIST (n); CREATE TABLE part PARTITION OF whole DEFAULT;
+  CREATE VIEW twice AS SELECT 1 AS n; CREATE OR REPLACE VIEW twice AS SELECT 2 AS n; CREATE OR REPLACE VIEW board AS SELECT shelf FROM shelf;
+  CREATE SCHEMA nest CREATE TABLE egg (n int PRIMARY KEY) CREATE VIEW shell AS SELECT n FROM egg"
+have_the_same 2 1
+is "$(oid_of 2 nest.shell)" oid_of 1 nest.shell
+is "$board|t" sql 1 "SELECT 'board'::regtype::oid, 'nest.shell'::regtype::oid::bigint > 2 ^ 30"
+# One that its own statement uses keeps its OID, and works.
+sql 2 "SELECT count(pg_nextoid('pg_type', 'oid', 'pg_type_oid_index')) FROM generate_series(1, 5000)" >/dev/null
+sql 1 'CREATE TABLE checked (n int PRIMARY KEY, m int, CHECK (checked IS NOT NULL)); INSERT INTO checked VALUES (1, 1)'
+soon says 'note: row types have other OIDs on n2 than on n1*public.checked;' ctl 1 status
+says 'violates check constraint' sql 2 'INSERT INTO checked VALUES (2, NULL)'
+sql 1 'DROP TABLE checked'
+
+# The labels of an enum have each node's OIDs, so their hashes differ.
+for key in '(m mood) PARTITION BY HASH (m)' '(n int, d day) PARTITION BY HASH (n, d)' '(m mood) PARTITION BY HASH ((ARRAY[m]))'; do
+  says 'refused: each node has its own hash of an enum' sql 1 "CREATE TABLE spread $key"
+done
+sql 1 'CREATE TABLE spread (m mood, n int[], s span) PARTITION BY HASH (n, s); DROP TABLE spread'
+
+# What a schema change has drawn is no value of the next client.
+ask "$(endpoint 1)" 'CREATE TABLE counted (n int PRIMARY KEY); INSERT INTO counted VALUES (1)'
+ask "$(endpoint 1)" 'CREATE SEQUENCE counter'
+is 1 ask "$(endpoint 1)" "SELECT nextval('counter')"
+says 'not yet defined' ask "$(endpoint 1)" 'SELECT lastval()'
+sql 1 "CREATE FUNCTION count_ddl() RETURNS event_trigger LANGUAGE plpgsql AS \$\$ BEGIN PERFORM nextval('public.counter'); END \$\$;
+  CREATE EVENT TRIGGER count_ddl ON ddl_command_end WHEN TAG IN ('COMMENT') EXECUTE FUNCTION count_ddl()"
+ask "$(endpoint 1)" "COMMENT ON TABLE counted IS 'it'"
+says 'not yet defined' ask "$(endpoint 1)" 'SELECT lastval()'
+sql 1 'DROP EVENT TRIGGER count_ddl'
+
+# The setting `role` of a role is replicated, and so is its end.
+settings() { sql "$1" "SELECT setconfig FROM pg_db_role_setting WHERE setrole = 'clerk'::regrole"; }
+ask "$(endpoint 1)" "ALTER ROLE clerk SET work_mem = '5MB'; ALTER ROLE clerk SET role = clerk"
+soon says 'role=clerk' settings 2
+ask "$(endpoint 1)" 'ALTER ROLE clerk RESET role'
+soon is '{work_mem=5MB}' settings 2
+
 # A node that lags may not have made a type again yet, so it is not named.
 sql 1 "CREATE TYPE again AS ENUM (); CREATE TABLE brake (n int PRIMARY KEY); INSERT INTO brake VALUES (1)"
 ctl 1 wait

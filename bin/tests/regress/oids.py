@@ -3,7 +3,7 @@
 usage: oids.py SYNAPSED SERVER_BIN NEWEST_BIN
 
 Both have the schema synapse, and of its event triggers only the one that renumbers. They run PostgreSQL's regression files that
-make types, and use the types of extensions. The one that renumbers is then checked, dumped, copied, uninstalled and upgraded.
+make types or tables, and use the types of extensions. The one that renumbers is then checked, dumped, copied, uninstalled and upgraded.
 """
 
 import difflib
@@ -22,8 +22,8 @@ OWNER = "postgres" if os.geteuid() == 0 else None
 FIRST = ["test_setup", "create_function_c", "create_misc", "create_operator", "create_table", "create_type"]
 # They list the rows of the catalogue that break a rule, with their OIDs. The other files leave some.
 SANITY = ["oidjoins", "type_sanity", "opr_sanity", "misc_sanity"]
-# Their output has times, random numbers or statistics. And sqljson crashes a plain server of 18.4.
-UNSTEADY = {"explain", "psql", "stats", "stats_ext", "tsearch", "hash_func", "random", "horology", "sqljson"}
+# Their output has times, random numbers or statistics. And the last two crash a plain server of 18.4.
+UNSTEADY = {"explain", "psql", "stats", "stats_ext", "tsearch", "hash_func", "random", "uuid", "horology", "sqljson", "hash_part"}
 CONFIGURATION = """
     node = { name = "n1", data-dir = "n1" }
     postgres = { dsn = "user=synapse" }
@@ -43,12 +43,15 @@ ONLY_RENUMBERING = """
 OWN_TYPES = """
     CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE day AS (moods mood[], number int);
     CREATE DOMAIN cents AS int CHECK (VALUE >= 0); CREATE TYPE span AS RANGE (subtype = float8);
+    CREATE TABLE shelf (place int, moods mood[]); CREATE VIEW board AS SELECT place FROM shelf;
 """
 # For each extension: types, a value of the row `n`, and a kind of index.
 VALUES = {
     "plpgsql": [
         ("mood", "(enum_range(NULL::mood))[n % 2 + 1]", "btree"),
         ("day", "ROW('{glad}', n)", "btree"),
+        ("shelf", "ROW(n, '{glad}')", "btree"),
+        ("board", "ROW(n)", "btree"),
         ("cents", "n", "hash"),
         ("span", "span(n, n + 1)", "gist"),
         ("span_multirange", "span_multirange(span(0, 1), span(n, n + 2))", "gist"),
@@ -60,8 +63,7 @@ VALUES = {
     "vector": [("vector(2)", "ARRAY[n, 1]", "hnsw (it vector_l2_ops)")],
     "postgis": [("geometry", "ST_Point(n, 1, 4326)", "gist"), ("geography", "ST_Point(n % 90, 1, 4326)", "gist")],
 }
-TYPES = """SELECT typname, t.oid, typarray FROM pg_type t LEFT JOIN pg_class c ON c.oid = typrelid
-            WHERE typnamespace = 'public'::regnamespace AND typarray <> 0 AND coalesce(relkind, 'c') = 'c' ORDER BY 1"""
+TYPES = "SELECT typname, t.oid, typarray FROM pg_type t WHERE typnamespace = 'public'::regnamespace AND typarray <> 0 ORDER BY 1"
 
 
 def call(*command: str | Path, given: str = "") -> str:
@@ -108,14 +110,16 @@ class Server:
 
 def without_oids(output: str) -> str:
     """Some names have OIDs in them, and a message lists dependent objects in the order of theirs."""
+    # Chance decides which process meets an error. Rows of pg_class come in the order of their last update.
+    output = output.replace("CONTEXT:  parallel worker\n", "")
     output = re.sub(r"\b(pg_temp_|pg_toast_|RI_ConstraintTrigger_._)\d+", r"\1", output.replace("DETAIL:  ", ""))
-    return re.sub(r"(?m)(^(drop cascades to|owner of|privileges for|.* depends on) .*\n)+", lambda it: "".join(sorted(it[0].splitlines(True))), output)
+    return re.sub(r"(?m)(^(drop cascades to|owner of|privileges for|.* depends on|NOTICE:  DROP:| \d{5}) .*\n)+", lambda it: "".join(sorted(it[0].splitlines(True))), output)
 
 
 def regress(servers: list[Server], major: str) -> int:
     kept = regression_files(major)
     texts = {path.stem: path.read_text(errors="replace") for path in kept.glob("*.sql")}
-    making = [name for name, text in sorted(texts.items()) if re.search(r"(?i)create (type|domain) ", text)]
+    making = [name for name, text in sorted(texts.items()) if re.search(r"(?i)create (type|domain|table|view) ", text)]
     names = [name for name in dict.fromkeys(FIRST + making) if name not in {*UNSTEADY, *SANITY}]
     said = ["".join(it.tool("psql", "-Xaq", "regression", given=texts[name]) for name in names) for it in servers]
     require_equal("the output of the regression files", *map(without_oids, said))

@@ -152,6 +152,10 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
     let (mut cluster, mut orders) = (two_cells().await, 0);
     let (old, new) = (RELEASE.program("synapsectl"), upgraded("synapsectl"));
     cluster.order("n1", &mut orders).await;
+    // This node's OIDs run ahead of all others.
+    let skip = "SELECT pg_nextoid('pg_type', 'oid', 'pg_type_oid_index') FROM generate_series(1, 9000)";
+    cluster.sql("b2", skip).await;
+    cluster.through("n1", "CREATE TYPE older AS ENUM ('a')").await;
     cluster.command(&old, "n1", "shard move 0-127 --to b --confirm").await;
     // Every other statement commits in both cells.
     let load = Load::start(&cluster, |id| format!("({id}), (-{id})"));
@@ -197,6 +201,23 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
     }
     cluster.command(&new, "n1", "cell verify").await;
     what_the_release_has_stored_opens(&cluster).await;
+    only_older_types_differ(&cluster).await;
+}
+
+async fn only_older_types_differ(cluster: &Cluster) {
+    cluster.through("n1", "CREATE TYPE newer AS ENUM ('a')").await;
+    let oid = "SELECT to_regtype('newer')::oid";
+    let common = cluster.through("n1", oid).await.unwrap();
+    for node in ORDER {
+        cluster.until_value(node, oid, &common).await;
+    }
+    let is_told = async || {
+        let status = cluster.status("n1").await;
+        let [warnings, notes] = ["warnings", "notes"].map(|it| status[it].to_string());
+        (warnings.contains("wrong values: public.older; hint: replace") && notes.contains("public.orders"))
+            .then_some(())
+    };
+    cluster.until("status names the older types", is_told).await;
 }
 
 async fn what_the_release_has_stored_opens(cluster: &Cluster) {

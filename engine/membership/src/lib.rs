@@ -52,7 +52,7 @@ pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked}
 pub use leases::Held;
 pub use membership::{Membership, own_address};
 pub use messages::Removal;
-pub use oids::{common_oids, oid_warning};
+pub use oids::{common_oids, differing_oids};
 pub use removing::NotChanged;
 pub use renewing::keep_certificate;
 pub use respondents::{Malformed, Request, Respondent, Response, Subject, Unanswered};

@@ -14,13 +14,15 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_context::sql;
 use synapse_engine_context::state::Join;
 use synapse_engine_context::stream::lock;
-use synapse_engine_identity::{CellName, NodeId, Origin};
-use synapse_engine_setup::TypeOids;
+use synapse_engine_identity::{CellName, Origin};
+use synapse_engine_setup::{OidKind, TypeOids};
 
 use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::messages::{Question, Reply};
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+/// Reading the list takes time, so each so many types add one interval.
+const TYPES_PER_INTERVAL: usize = 1000;
 /// The list of a node that begins to lag can be seen in two rounds.
 const ROUNDS: u8 = 3;
 /// The most types in a warning.
@@ -32,7 +34,8 @@ type Digest = [u8; 32];
 pub(crate) struct Oids {
     /// This node's, as of the last comparison. `None` while it lags.
     own: Mutex<Option<Arc<(Digest, TypeOids)>>>,
-    warning: Mutex<Option<String>>,
+    /// What `status` says.
+    differing: Mutex<Vec<(OidKind, String)>>,
 }
 
 /// The OIDs that a new node is to take. There are none if the node that counts has version 0.2.0.
@@ -54,8 +57,9 @@ pub fn common_oids(membership: &Membership) -> BoxFuture<'_, Result<TypeOids, Er
 
 /// What `status` says of types that differ.
 #[must_use]
-pub fn oid_warning(membership: &Membership) -> Option<String> {
-    membership.oids.warning.lock().expect(UNPOISONED).clone()
+pub fn differing_oids(membership: &Membership, kind: OidKind) -> Option<String> {
+    let differing = membership.oids.differing.lock().expect(UNPOISONED);
+    differing.iter().find(|it| it.0 == kind).map(|it| it.1.clone())
 }
 
 /// With a digest the asker compares, and needs no list that is equal. Without one it is going to take the list.
@@ -76,34 +80,41 @@ pub(crate) async fn answer(membership: &Membership, digest: Option<Digest>) -> R
 /// A type that is made again reaches the nodes one after the other. So a node that lags for a round is left out, and a
 /// difference has to last.
 pub(crate) async fn compare(membership: &Membership) {
-    let (shared, mut rounds) = (&membership.shared, 0);
+    let (shared, mut rounds) = (&membership.shared, [(OidKind::Declared, 0), (OidKind::Row, 0)]);
     loop {
         let (durable, members) = (shared.logs.durable.borrow().clone(), shared.members());
         let is_of_peer = |(origin, _): &(Origin, _)| *origin != shared.me && members.contains(*origin);
         let received = durable.iter().filter(is_of_peer).collect();
-        next_tick(COMPARE_INTERVAL).await;
+        let own = membership.oids.own.lock().expect(UNPOISONED).clone();
+        for _ in 0..=own.map_or(0, |it| it.1.count()) / TYPES_PER_INTERVAL {
+            next_tick(COMPARE_INTERVAL).await;
+        }
         let is_current = shared
             .stream
             .kernel()
             .is_some_and(|it| lock(&it).has_applied(&received));
         match look(membership, is_current).await {
-            Ok(found) => {
-                rounds = if found.is_some() { ROUNDS.min(rounds + 1) } else { 0 };
-                *membership.oids.warning.lock().expect(UNPOISONED) = found.filter(|_| rounds == ROUNDS);
+            Ok(mut found) => {
+                for (kind, count) in &mut rounds {
+                    let is_found = found.iter().any(|it| it.0 == *kind);
+                    *count = if is_found { ROUNDS.min(*count + 1) } else { 0 };
+                }
+                found.retain(|it| rounds.contains(&(it.0, ROUNDS)));
+                *membership.oids.differing.lock().expect(UNPOISONED) = found;
             }
             Err(error) => tracing::debug!(%error, "the OIDs of types were not compared"),
         }
     }
 }
 
-async fn look(membership: &Membership, is_current: bool) -> Result<Option<String>, Error> {
+async fn look(membership: &Membership, is_current: bool) -> Result<Vec<(OidKind, String)>, Error> {
     let linked = membership.post.linked();
     if linked.is_empty() || !is_current {
         *membership.oids.own.lock().expect(UNPOISONED) = None;
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let Some(own) = read(membership).await? else {
-        return Ok(None);
+        return Ok(Vec::new());
     };
     let own = Arc::new((own.digest(), own));
     *membership.oids.own.lock().expect(UNPOISONED) = Some(Arc::clone(&own));
@@ -115,26 +126,31 @@ async fn look(membership: &Membership, is_current: bool) -> Result<Option<String
     all.push((membership.shared.me, &own.1));
     let leading = leading(membership, all.iter().map(|it| it.0));
     let leading = all.iter().find(|it| Some(it.0) == leading);
-    Ok(leading.and_then(|(node, oids)| warning((node.node, oids), all.iter().map(|it| (it.0.node, it.1)))))
+    let of_kind = |kind| Some((kind, describe(kind, leading?, &all)?));
+    let kinds = [OidKind::Declared, OidKind::Row];
+    Ok(kinds.into_iter().filter_map(of_kind).collect())
 }
 
-fn warning<'a>(leading: (NodeId, &TypeOids), all: impl Iterator<Item = (NodeId, &'a TypeOids)>) -> Option<String> {
+fn describe(kind: OidKind, leading: &(Origin, &TypeOids), all: &[(Origin, &TypeOids)]) -> Option<String> {
     let (mut nodes, mut types) = (BTreeSet::new(), BTreeSet::new());
     for (node, oids) in all {
-        let differing = oids.differing(leading.1);
-        nodes.extend((!differing.is_empty()).then(|| node.to_string()));
+        let differing = oids.differing(leading.1, kind);
+        nodes.extend((!differing.is_empty()).then(|| node.node.to_string()));
         types.extend(differing);
     }
     let more = types.len().saturating_sub(NAMED_MAX);
     let mut named = Vec::from_iter(types.into_iter().take(NAMED_MAX)).join(", ");
     named.extend((more > 0).then(|| format!(" and {more} more")));
-    (!nodes.is_empty()).then(|| {
-        format!(
-            "types have other OIDs on {} than on {}, so some drivers can return wrong values: {named}; hint: replace those nodes \
-             one by one with `synapsed join --admin-dsn`",
-            Vec::from_iter(nodes).join(", "),
-            leading.0
-        )
+    let (nodes, leading) = (Vec::from_iter(nodes).join(", "), leading.0.node);
+    (!nodes.is_empty()).then(|| match kind {
+        OidKind::Declared => format!(
+            "types have other OIDs on {nodes} than on {leading}, so some drivers can return wrong values: {named}; hint: \
+             replace those nodes one by one with `synapsed join --admin-dsn`"
+        ),
+        OidKind::Row => format!(
+            "row types have other OIDs on {nodes} than on {leading}, so some drivers can misread `SELECT t FROM t`: {named}; \
+             hint: select `to_jsonb(t)`"
+        ),
     })
 }
 

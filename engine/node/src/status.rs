@@ -24,7 +24,8 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::NodeId;
-use synapse_engine_membership::View;
+use synapse_engine_membership::{View, differing_oids};
+use synapse_engine_setup::OidKind;
 
 use crate::archive::{self, Archived};
 use crate::checks::{self, Checked};
@@ -76,6 +77,8 @@ pub(crate) struct Status {
     pub(crate) problems: Vec<String>,
     /// What will be blocked if no operator acts.
     pub(crate) warnings: Vec<String>,
+    /// What concerns only some applications, and needs no operator.
+    pub(crate) notes: Vec<String>,
     pub(crate) peers: Vec<PeerStatus>,
     /// The nodes of other cells.
     pub(crate) other_nodes: Vec<OtherNode>,
@@ -244,6 +247,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         join: joining(shared),
         problems,
         warnings,
+        notes: Vec::from_iter(differing_oids(&daemon.membership, OidKind::Row)),
         peers,
         other_nodes: Vec::new(),
         checks: checks::results(daemon),
@@ -275,7 +279,7 @@ fn warnings(
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());
     warnings.extend(daemon.membership.unlike().warnings);
-    warnings.extend(synapse_engine_membership::oid_warning(&daemon.membership));
+    warnings.extend(differing_oids(&daemon.membership, OidKind::Declared));
     warnings.extend(daemon.moves.warning());
     warnings.extend(daemon.moves.point_failure());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));

@@ -59,7 +59,7 @@ pub use finding::{Finding, Level, RestartNeeded};
 pub use identity::{Recorded, Refusal, identity_check, recorded_node};
 pub use import::is_importing;
 pub use install::{Installed, admin_script, install};
-pub use oids::{TypeOids, reserve_oids};
+pub use oids::{OidKind, TypeOids, reserve_oids};
 pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use parts::{make_way_for_script, parts_in_doubt, roll_back_parts};
@@ -75,7 +75,7 @@ pub use sequences::{
     shared_sequences, stray_sequences, stray_sequences_of,
 };
 pub use slot::{SlotState, WalStatus, drop_slot, slot_state};
-pub use sql::{HAS_CHILDREN, HAS_KINDS, WAITS_FOR_ALL_STANDBYS, all_facts, plain_facts};
+pub use sql::{HAS_CHILDREN, HAS_KINDS, WAITS_FOR_ALL_STANDBYS, all_facts, hashed_enums, plain_facts};
 pub use sweep::{Change, Outcome};
 pub use synapse_wal_types::ErrorClass;
 

@@ -1,6 +1,6 @@
 //! The OIDs of the application's types, which all nodes share (`sql/ddl/oids.sql`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
@@ -13,6 +13,8 @@ use crate::{Error, Result, sql};
 const IS_INSTALLED: &str = "SELECT to_regclass('synapse.due_oids') IS NOT NULL";
 /// Nodes draw from here on. A new server's own counter is far below.
 const FIRST_DRAWN: u32 = 1 << 30;
+/// So many fit into the one frame that a node gets before it is a member.
+const LOW_MAX: usize = 50_000;
 
 /// Those of one node. It travels as JSON, and is what `synapse.all_oids` returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +22,17 @@ pub struct TypeOids {
     /// The last one that the node has drawn or heard of.
     last: Option<u32>,
     types: Vec<Numbered>,
+    /// The row types of tables and views.
+    rows: Vec<Numbered>,
+}
+
+/// Which types are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OidKind {
+    /// Made by `CREATE TYPE` or `CREATE DOMAIN`.
+    Declared,
+    /// That of a table or view. Few applications ever get a value of one.
+    Row,
 }
 
 /// A type's schema, its name, its OID and that of its array.
@@ -40,6 +53,7 @@ impl TypeOids {
         let row = row.map_err(Error::doing(doing))?;
         let mut oids: TypeOids = serde_json::from_str(row.get(0)).map_err(|error| Error::answer("the types", error))?;
         oids.types.sort();
+        oids.rows.sort();
         Ok(Some(oids))
     }
 
@@ -58,25 +72,37 @@ impl TypeOids {
         Ok(())
     }
 
-    /// Those that a new server could give to the types of the schema `synapse`.
+    /// Those that a new server could give to the types of the schema `synapse`. It begins with the least.
     #[must_use]
     pub fn low(&self) -> Vec<u32> {
-        let all = self.types.iter().flat_map(|it| [it.2, it.3]);
-        all.filter(|oid| *oid < FIRST_DRAWN).collect()
+        let all = self.types.iter().chain(&self.rows).flat_map(|it| [it.2, it.3]);
+        let low = BTreeSet::from_iter(all.filter(|oid| *oid < FIRST_DRAWN));
+        low.into_iter().take(LOW_MAX).collect()
+    }
+
+    /// How many types it has.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.types.len() + self.rows.len()
     }
 
     /// It is equal for nodes that have the same types with the same OIDs.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        blake3::hash(&serde_json::to_vec(&self.types).expect("names and numbers always encode")).into()
+        let all = serde_json::to_vec(&[&self.types, &self.rows]);
+        blake3::hash(&all.expect("names and numbers always encode")).into()
     }
 
     /// The names of the types that both have, with different OIDs.
     #[must_use]
-    pub fn differing(&self, other: &TypeOids) -> Vec<String> {
-        let theirs = BTreeMap::from_iter(other.types.iter().map(|it| ((&it.0, &it.1), it)));
+    pub fn differing(&self, other: &TypeOids, kind: OidKind) -> Vec<String> {
+        let (own, theirs) = match kind {
+            OidKind::Declared => (&self.types, &other.types),
+            OidKind::Row => (&self.rows, &other.rows),
+        };
+        let theirs = BTreeMap::from_iter(theirs.iter().map(|it| ((&it.0, &it.1), it)));
         let differs = |it: &&Numbered| theirs.get(&(&it.0, &it.1)).is_some_and(|other| other != it);
-        let differing = self.types.iter().filter(differs);
+        let differing = own.iter().filter(differs);
         differing.map(|it| format!("{}.{}", it.0, it.1)).collect()
     }
 }

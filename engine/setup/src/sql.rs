@@ -117,6 +117,9 @@ pub(crate) const VERSION: &str = include_str!("../sql/version.sql");
 /// Settings, role and counts, as one row.
 pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 
+/// `{wanted}` is a condition on `partrelid`.
+const HASHED_ENUMS: &str = include_str!("../sql/hashed_enums.sql");
+
 /// Reserves the OIDs of types. `{oids}` stands for an array of them.
 pub(crate) const RESERVE: &str = include_str!("../sql/reserve.sql");
 
@@ -195,6 +198,8 @@ pub(crate) fn objects() -> String {
     let ddl = DDL.join("\n").replace("{facts}", &facts);
     let due = "ARRAY(SELECT unnest(ARRAY[own, of_array]) FROM synapse.due_oids)";
     let ddl = ddl.replace("{new keyword}", NEW_KEYWORD);
+    let hashed = HASHED_ENUMS.replace("{wanted}", "partrelid = p_table");
+    let ddl = ddl.replace("{hashed enums}", hashed.trim_end());
     let ddl = ddl.replace("{reserve}", RESERVE.replace("{oids}", due).trim_end());
     // EVENT takes the functions before it from PUBLIC.
     let all = [
@@ -242,7 +247,13 @@ pub fn all_facts(with_kinds: bool) -> String {
     facts_query(if with_kinds { KIND_FACTS } else { "" }, "rolname = session_user")
 }
 
-/// The same for a server that is no node, so that the session's role is one like any other.
+/// The query for the tables that are partitioned by the hash of an enum. No other server can take their partitions.
+#[must_use]
+pub fn hashed_enums() -> String {
+    HASHED_ENUMS.replace("{wanted}", "true")
+}
+
+/// Like [`all_facts`], for a server that is no node, so that the session's role is one like any other.
 #[must_use]
 pub fn plain_facts() -> String {
     facts_query("", "false")

@@ -12,6 +12,8 @@ function postgresJs() {
   return async (writes, id) => {
     const sql = pools[writes ? 0 : 1];
     if (writes) await sql`UPDATE item SET sizes = ${["s", "l"]} WHERE id = ${id}`;
+    const [rows] = await sql`SELECT shelf, ARRAY[shelf] AS shelves FROM shelf`;
+    assert.deepEqual({ ...rows }, { shelf: "(1,{glad})", shelves: ["(1,{glad})"] });
     return (await sql`SELECT mood, sizes, price, mails FROM item WHERE id = ${id}`)[0];
   };
 }

@@ -83,6 +83,7 @@ fn sample() -> Status {
         join: None,
         problems: Vec::new(),
         warnings: Vec::new(),
+        notes: Vec::new(),
         peers: vec![peer()],
         other_nodes: Vec::new(),
         checks: Vec::new(),

@@ -296,6 +296,8 @@ BEGIN
                                    'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.refuse_nested();
+    PERFORM synapse.refuse_hashed_enum(objid) FROM pg_event_trigger_ddl_commands()
+      WHERE s.shape ~ ' hash ' AND command_tag = 'CREATE TABLE';
     v_body := jsonb_set(v_body, '{settings}',
                         synapse.with_trust(v_body -> 'settings' || synapse.own_settings(s, v_table),
                                            (v_body ->> 'role')::name));

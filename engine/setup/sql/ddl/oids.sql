@@ -17,32 +17,52 @@ DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.due_oids'); END $$;
 -- The last OID that this node has drawn or heard of. No rollback takes it back.
 CREATE SEQUENCE IF NOT EXISTS synapse.last_oid MINVALUE 1073741824 MAXVALUE 2147483647;
 
--- An array has no array. The row type of a table or view is left alone: its own statement can have used it.
+-- An array has no array. The row types of tables and views are among them.
 CREATE OR REPLACE FUNCTION synapse.common_types() RETURNS SETOF synapse.due_oids
 LANGUAGE sql STABLE
 AS $$
     SELECT nspname, typname, t.oid, typarray
       FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace
      WHERE t.oid >= 16384 AND typarray <> 0 AND nspname !~ '^(pg_temp_|synapse$)'
-       AND (typrelid = 0 OR EXISTS (SELECT FROM pg_class c WHERE c.oid = typrelid AND relkind = 'c'))
 $$;
 
--- Those that the statement has just made.
+-- Whether a statement makes a type, or a relation that has one.
+CREATE OR REPLACE FUNCTION synapse.makes_type(p_tag text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT p_tag ~ '^(CREATE (TYPE|DOMAIN|(FOREIGN )?TABLE( AS)?|(MATERIALIZED )?VIEW)|SELECT INTO)$' $$;
+
+-- Those that the statement has just made, and that of a view which it has replaced.
 CREATE OR REPLACE FUNCTION synapse.new_types() RETURNS SETOF synapse.due_oids
-LANGUAGE sql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    SELECT * FROM synapse.common_types()
-     WHERE own = ANY (ARRAY(SELECT unnest(ARRAY[objid, rngmultitypid])
-                              FROM pg_event_trigger_ddl_commands() LEFT JOIN pg_range ON rngtypid = objid
-                             WHERE classid = 'pg_type'::regclass AND command_tag IN ('CREATE TYPE', 'CREATE DOMAIN')))
-$$;
+DECLARE
+    v_types oid[] := ARRAY(
+        SELECT unnest(CASE classid
+                          WHEN 'pg_type'::regclass
+                          THEN objid || ARRAY(SELECT rngmultitypid FROM pg_range WHERE rngtypid = objid)
+                          WHEN 'pg_class'::regclass THEN ARRAY(SELECT reltype FROM pg_class WHERE oid = objid) END)
+          FROM pg_event_trigger_ddl_commands() WHERE synapse.makes_type(command_tag));
+BEGIN
+    RETURN QUERY SELECT * FROM synapse.common_types() WHERE own = ANY (v_types);
+END $$;
+
+-- CREATE OR REPLACE keeps the row type of a view. A new one is of a transaction that this session has open.
+CREATE OR REPLACE FUNCTION synapse.is_of_older_view(t synapse.due_oids) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_depend d JOIN pg_class c ON (c.tableoid, c.oid) = (refclassid, refobjid)
+                    WHERE (classid, objid, deptype, relkind) = ('pg_type'::regclass, t.own, 'i', 'v')
+                      AND NOT EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND transactionid = d.xmin));
+END $$;
 
 -- How they travel. An oid would be a string in JSON.
 CREATE OR REPLACE FUNCTION synapse.spell_type(t synapse.due_oids) RETURNS jsonb
 LANGUAGE sql
 AS $$ SELECT jsonb_build_array(t.schema_name, t.type_name, t.own::bigint, t.of_array::bigint) $$;
 
--- Each node has its own residue, so no other draws what this one has drawn and rolled back.
+-- Each node has its own residue, so no other draws what this one has drawn and rolled back. The DDL lock keeps its
+-- sessions apart.
 CREATE OR REPLACE FUNCTION synapse.draw_oid() RETURNS oid
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -64,12 +84,12 @@ END $$;
 
 -- Draws for the new types, unless another node has.
 CREATE OR REPLACE FUNCTION synapse.draw_oids() RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     INSERT INTO synapse.due_oids
     SELECT schema_name, type_name, synapse.draw_oid(), synapse.draw_oid() FROM synapse.new_types() t
-     WHERE synapse.ddl_way() = 'replicate' AND NOT synapse.is_following()
+     WHERE synapse.ddl_way() = 'replicate' AND NOT synapse.is_following() AND NOT synapse.is_of_older_view(t)
        AND NOT EXISTS (SELECT FROM synapse.due_oids d
                         WHERE (d.schema_name, d.type_name) = (t.schema_name, t.type_name));
 END $$;
@@ -81,14 +101,16 @@ AS $$
 DECLARE
     v_types jsonb;
 BEGIN
-    IF p_tag IN ('CREATE TYPE', 'CREATE DOMAIN') THEN
+    IF synapse.makes_type(p_tag) OR p_tag IN ('CREATE SCHEMA', 'IMPORT FOREIGN SCHEMA') THEN
         PERFORM synapse.draw_oids();
         SELECT jsonb_agg(synapse.spell_type(d)) INTO v_types
           FROM synapse.due_oids d JOIN synapse.new_types() USING (schema_name, type_name);
     ELSIF p_tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN
         SELECT jsonb_agg(synapse.spell_type(t)) INTO v_types
           FROM synapse.common_types() t
-         WHERE EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = ('pg_type'::regclass, own, 'e'));
+         WHERE own IN (SELECT coalesce(c.reltype, objid)
+                         FROM pg_depend LEFT JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid)
+                        WHERE deptype = 'e' AND classid IN ('pg_type'::regclass, 'pg_class'::regclass));
     END IF;
     RETURN jsonb_strip_nulls(jsonb_build_object('oids', v_types));
 END $$;
@@ -101,16 +123,16 @@ AS $$
     SELECT t ->> 0, t ->> 1, (t ->> 2)::oid, (t ->> 3)::oid FROM jsonb_array_elements(p_types) AS t
     ON CONFLICT (schema_name, type_name) DO UPDATE SET own = excluded.own, of_array = excluded.of_array;
     SELECT setval('synapse.last_oid', max(number))
-      FROM synapse.due_oids, unnest(ARRAY[own, of_array]::bigint[]) AS number
+      FROM jsonb_array_elements(p_types) AS t, unnest(ARRAY[t ->> 2, t ->> 3]::bigint[]) AS number
      WHERE number BETWEEN coalesce(pg_sequence_last_value('synapse.last_oid'), 1073741824) AND 2147483647;
 $$;
 
 -- The statement may have made only some of them.
 CREATE OR REPLACE FUNCTION synapse.forget_oids(p_types jsonb) RETURNS void
-LANGUAGE sql STRICT SET search_path = pg_catalog, pg_temp
+LANGUAGE sql STRICT SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
     DELETE FROM synapse.due_oids USING jsonb_array_elements(p_types) AS t
-     WHERE (schema_name, type_name) = (t ->> 0, t ->> 1)
+     WHERE (schema_name, type_name) = ((t ->> 0)::name, (t ->> 1)::name)
 $$;
 
 -- What a new node needs of a member.
@@ -118,8 +140,10 @@ CREATE OR REPLACE FUNCTION synapse.all_oids() RETURNS jsonb
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT jsonb_build_object('last', pg_sequence_last_value('synapse.last_oid'),
-                              'types', coalesce(jsonb_agg(synapse.spell_type(t)), '[]'))
+                              'types', coalesce(jsonb_agg(synapse.spell_type(t)) FILTER (WHERE c.oid IS NULL), '[]'),
+                              'rows', coalesce(jsonb_agg(synapse.spell_type(t)) FILTER (WHERE c.oid <> 0), '[]'))
       FROM synapse.common_types() t
+      JOIN pg_type y ON y.oid = own LEFT JOIN pg_class c ON c.oid = typrelid AND relkind <> 'c'
 $$;
 
 -- On the new node, before its schema is made. Null frees what is left afterwards.
@@ -130,7 +154,7 @@ BEGIN
     DELETE FROM synapse.due_oids;
     PERFORM setval('synapse.last_oid',
                    greatest(pg_sequence_last_value('synapse.last_oid'), (p_all ->> 'last')::bigint)),
-            synapse.expect_oids(p_all -> 'types');
+            synapse.expect_oids((p_all -> 'types') || (p_all -> 'rows'));
     DELETE FROM pg_type WHERE typnamespace = 'pg_toast'::regnamespace AND NOT typisdefined;
 {reserve};
 END $$;
@@ -144,11 +168,36 @@ CREATE OR REPLACE FUNCTION synapse.spell_oids() RETURNS text
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$ SELECT format('DO %L;', format('BEGIN PERFORM synapse.adopt_oids(%L); END', synapse.all_oids())) $$;
 
+-- The stored expressions that can have a whole row of a table. pg_depend does not say which do.
+CREATE OR REPLACE FUNCTION synapse.expressions_on(p_table oid) RETURNS SETOF text
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT conbin::text FROM pg_constraint WHERE conrelid = p_table
+    UNION ALL SELECT adbin::text FROM pg_attrdef WHERE adrelid = p_table
+    UNION ALL SELECT concat(indexprs, indpred) FROM pg_index WHERE indrelid = p_table
+    UNION ALL SELECT partexprs::text FROM pg_partitioned_table WHERE partrelid = p_table
+    UNION ALL SELECT tgqual::text FROM pg_trigger WHERE tgrelid = p_table
+    UNION ALL SELECT stxexprs::text FROM pg_statistic_ext WHERE stxrelid = p_table
+    UNION ALL
+    SELECT CASE classid
+               WHEN 'pg_rewrite'::regclass THEN (SELECT concat(ev_qual, ev_action) FROM pg_rewrite WHERE oid = objid)
+               WHEN 'pg_policy'::regclass THEN (SELECT concat(polqual, polwithcheck) FROM pg_policy WHERE oid = objid)
+               WHEN 'pg_proc'::regclass THEN (SELECT concat(prosqlbody) FROM pg_proc WHERE oid = objid) END
+      FROM (SELECT DISTINCT classid, objid FROM pg_depend
+             WHERE (refclassid, refobjid) = ('pg_class'::regclass, p_table)) AS users;
+END $$;
+
 -- Whether the OIDs of these types are only where renumber_type changes them. A stored expression or array keeps one.
 CREATE OR REPLACE FUNCTION synapse.are_unused(p_types oid[]) RETURNS boolean
-LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT NOT EXISTS (
+BEGIN
+    RETURN NOT EXISTS (
+        SELECT FROM pg_type t, synapse.expressions_on(typrelid) AS expression
+         WHERE t.oid = ANY (p_types) AND typrelid <> 0 AND strpos(expression, format(':vartype %s ', t.oid)) > 0)
+    AND NOT EXISTS (
         SELECT FROM pg_depend d
          WHERE refclassid = 'pg_type'::regclass AND refobjid = ANY (p_types)
            AND NOT CASE classid::regclass::text
@@ -162,8 +211,8 @@ AS $$
                                             WHERE (u.refclassid, u.refobjid) = (d.classid, d.objid)
                                               AND u.classid <> 'pg_cast'::regclass
                                               AND NOT (u.classid = 'pg_type'::regclass AND u.objid = ANY (p_types)))
-                       ELSE false END)
-$$;
+                       ELSE false END);
+END $$;
 
 -- Each statement has an index, so a large catalogue costs no more.
 CREATE OR REPLACE FUNCTION synapse.renumber_type(p_old oid, p_new oid) RETURNS void
@@ -200,6 +249,17 @@ BEGIN
     UPDATE pg_description SET objoid = p_new WHERE (objoid, classoid) = (p_old, c_class);
     UPDATE pg_init_privs SET objoid = p_new WHERE (objoid, classoid) = (p_old, c_class);
     UPDATE pg_seclabel SET objoid = p_new WHERE (objoid, classoid) = (p_old, c_class);
+END $$;
+
+-- The labels of an enum keep their node's OIDs.
+CREATE OR REPLACE FUNCTION synapse.refuse_hashed_enum(p_table oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.refuse_ddl('each node has its own hash of an enum, and would choose another partition',
+                               'Use PARTITION BY LIST, or the hash of another column.')
+      WHERE EXISTS (
+{hashed enums});
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.is_usable_value(p_enum regtype, p_label name) RETURNS boolean
@@ -239,9 +299,10 @@ BEGIN
 END $$;
 
 -- It runs after all other event triggers, because pg_event_trigger_ddl_commands() loses sight of a renumbered type.
--- A type keeps its OID if one of them has used it, or the new one is taken. Then status names it.
+-- A type keeps its OID if the statement or one of them has used it, or the new one is taken. Then status names it.
 CREATE OR REPLACE FUNCTION synapse.give_oids() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     v_old oid[];
@@ -250,6 +311,8 @@ BEGIN
     IF tg_tag = 'ALTER TYPE' THEN
         PERFORM synapse.free_new_values(objid) FROM pg_event_trigger_ddl_commands()
           WHERE classid = 'pg_type'::regclass AND current_setting('server_version_num')::integer >= 170000;
+        RETURN;
+    ELSIF NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE schema_name NOT IN ('pg_temp', 'synapse')) THEN
         RETURN;
     END IF;
     PERFORM synapse.draw_oids();

@@ -19,7 +19,10 @@ BEGIN
     END LOOP;
     -- This one comes after theirs too (oids.sql).
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = 'zz_synapse_6') THEN
-        CREATE EVENT TRIGGER zz_synapse_6 ON ddl_command_end WHEN TAG IN ('CREATE TYPE', 'CREATE DOMAIN', 'ALTER TYPE')
+        CREATE EVENT TRIGGER zz_synapse_6 ON ddl_command_end
+            WHEN TAG IN ('CREATE TYPE', 'CREATE DOMAIN', 'ALTER TYPE', 'CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO',
+                         'CREATE VIEW', 'CREATE MATERIALIZED VIEW', 'CREATE FOREIGN TABLE', 'CREATE SCHEMA',
+                         'IMPORT FOREIGN SCHEMA')
             EXECUTE FUNCTION synapse.give_oids();
         ALTER EVENT TRIGGER zz_synapse_6 ENABLE ALWAYS;
     END IF;

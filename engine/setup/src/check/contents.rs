@@ -4,7 +4,7 @@ use tokio_postgres::Client;
 use crate::act::qualified;
 use crate::advice::LARGE_OBJECTS;
 use crate::session::holds;
-use crate::{Catalog, Error, Finding, Reason, Result, SetupOptions, Table, catalog};
+use crate::{Catalog, Error, Finding, Reason, Result, SetupOptions, Table, catalog, sql};
 
 /// How many names a finding lists.
 const NAMES_MAX: usize = 10;
@@ -52,6 +52,12 @@ pub(crate) async fn judge_tables(
     warn(
         names(&|table| !table.apply_triggers.is_empty()),
         "tables with triggers ENABLE ALWAYS or REPLICA, which fire on applied rows too",
+    );
+    let hashed = client.query(&sql::hashed_enums(), &[]).await;
+    let hashed = hashed.map_err(Error::doing("look for hash partitions"))?;
+    warn(
+        hashed.iter().map(|row| row.get(0)).collect(),
+        "tables partitioned by the hash of an enum, whose rows a new node cannot take until they are partitioned by list",
     );
     let large = "SELECT EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata)";
     if holds(client, "look for large objects", large).await? {
