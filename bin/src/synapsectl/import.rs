@@ -32,7 +32,7 @@ pub(crate) enum Import {
         #[command(flatten)]
         node: FirstNode,
     },
-    /// Leave the sources as they were before the import. The endpoints stay closed
+    /// Leave the sources as they were before the import. Endpoints that are closed stay so
     Cancel {
         /// Do it
         #[arg(long)]
@@ -49,7 +49,7 @@ pub(crate) enum Import {
         /// Free this source without asking the first node, if that is lost; may be repeated
         #[arg(long, value_name = "DSN")]
         from: Vec<String>,
-        /// With --from: also a source that a switch has stopped. It lacks all that the cluster has written since
+        /// With --from: also a source that a switch has stopped. It lacks all that the cluster has written since. Stop the cluster first
         #[arg(long, requires = "from")]
         reopen: bool,
     },
@@ -85,7 +85,7 @@ impl Import {
                 if !confirm {
                     let sources = listed(import.sources());
                     bail!(Failure::unconfirmed(format!(
-                        "{sources} would become read-only for good, and the endpoints would open"
+                        "{sources} would become read-only for good, and the endpoints would open, with the passwords that the import has begun with"
                     )));
                 }
                 let how = Switch {
@@ -96,11 +96,13 @@ impl Import {
                 output.print(&switched, || switched.to_string())?;
                 Ok(Exit::Done)
             }
-            Import::Cancel { confirm: false, .. } => {
-                bail!(Failure::unconfirmed(
-                    "the import would end, and its sources would be as they were before it"
-                ))
-            }
+            Import::Cancel {
+                confirm: false, reopen, ..
+            } => bail!(Failure::unconfirmed(match reopen {
+                true =>
+                    "the sources would take writes again, without those of the cluster. Stop its daemons first, or both take writes",
+                false => "the import would end, and its sources would be as they were before it",
+            })),
             Import::Cancel {
                 admin_dsn,
                 from,

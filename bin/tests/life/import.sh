@@ -15,7 +15,7 @@ as_owner 9 "ALTER DATABASE app SET timezone = 'Asia/Tokyo'; REVOKE CONNECT ON DA
   CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM (SELECT ticket FROM sale GROUP BY id) AS it;
   CREATE VIEW passed AS TABLE total; CREATE MATERIALIZED VIEW sold AS TABLE passed;
   COMMENT ON DATABASE app IS 'the shop'; CREATE MATERIALIZED VIEW later AS SELECT 1 WITH NO DATA" >/dev/null
-ask "$(from 9)" "ALTER ROLE clerk SET work_mem = '5MB'"
+ask "$(from 9)" "ALTER ROLE clerk SET work_mem = '5MB'; ALTER ROLE clerk SET role = shop; ALTER DATABASE app CONNECTION LIMIT 90"
 
 : >acknowledged
 address="host=127.0.0.1,127.0.0.1,127.0.0.1,127.0.0.1 port=$(port 9),$(port 1 3),$(port 2 3),$(port 3 3) user=clerk password=secret dbname=app"
@@ -132,5 +132,5 @@ is "Asia/Tokyo|5MB|-1|$(sql 9 'SELECT count(*) FROM sale')" ask "$address" \
 says 'violates check constraint' ask "$address" 'INSERT INTO "Price list" (cents) VALUES (-1)'
 says 'has not been populated' ask "$address" 'TABLE later'
 is 'f|f|f' sql 2 "SELECT bool_or(rolsuper), bool_or(rolreplication), has_database_privilege('public', 'app', 'CONNECT') FROM pg_roles WHERE rolname ~ 'admin'"
-is 'the shop' sql 2 "SELECT shobj_description(oid, 'pg_database') FROM pg_database WHERE datname = 'app'"
+is 'the shop|90|shop' ask "$address" "SELECT shobj_description(oid, 'pg_database'), datconnlimit, current_user FROM pg_database WHERE datname = 'app'"
 echo "$(wc -l <acknowledged) tickets" >&2

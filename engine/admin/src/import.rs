@@ -15,6 +15,7 @@
 
 mod copy;
 mod intake;
+mod merging;
 mod roles;
 mod running;
 mod schema;

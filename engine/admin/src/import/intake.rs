@@ -17,7 +17,7 @@ use super::roles::{Passwords, Roles};
 use super::running::{Gate, Stage};
 use super::schema::{self, Schema};
 use super::source::{Source, TABLES};
-use super::{copy, exclude_others, named, sequences};
+use super::{copy, exclude_others, merging, named, sequences};
 use crate::server::{ROLE, Server};
 use crate::{Origin, Plan, Provision, Wanted};
 
@@ -125,6 +125,10 @@ impl Intake {
             let finding = if row.get(0) { Finding::unmet } else { Finding::warning };
             self.plan.findings.push(finding(text));
         }
+        let hashed = source.names(&synapse_engine_setup::hashed_enums()).await?;
+        if !hashed.is_empty() {
+            self.unmet(format!("{source}: another server has another hash of an enum, so it cannot take the partitions of {}; hint: partition them by list", named(&hashed)));
+        }
         let available = list("SELECT array_agg(name::text) FROM pg_available_extensions").await?;
         let mut missing = source
             .names("SELECT extname::text FROM pg_extension ORDER BY 1")
@@ -180,6 +184,12 @@ impl Intake {
             ensure!(!rows.is_empty(), "--same: {first} has no table {table}");
             same.extend(rows.iter().map(|row| row.get(0)));
         }
+        findings.extend(
+            merging::obstacles(&self.sources, &same)
+                .await?
+                .into_iter()
+                .map(Finding::unmet),
+        );
         self.plan.findings.append(&mut findings);
         Ok(Schema {
             create: server.database.is_none().then(|| crate::look::create(&database)),

@@ -66,6 +66,21 @@ SELECT is_obstacle, what, hint, array_remove(names, '')
                     pg_options_to_table(setconfig)
               WHERE CASE option_name WHEN 'xmloption' THEN lower(option_value) = 'document'
                                      WHEN 'array_nulls' THEN NOT option_value::bool END)),
+      (true, 'these roles have their own default_transaction_read_only, so their clients would stay on the source',
+       'reset it until the switch',
+       ARRAY(SELECT DISTINCT setrole::regrole::text
+               FROM pg_db_role_setting JOIN here ON setdatabase IN (0, here.oid) JOIN pg_roles r ON r.oid = setrole,
+                    pg_options_to_table(setconfig)
+              WHERE NOT rolsuper
+                AND CASE option_name WHEN 'default_transaction_read_only' THEN NOT option_value::bool END
+              ORDER BY 1)),
+      (false, 'these sequences are far from their START, and may leap over much of what is left of them',
+       'run ALTER SEQUENCE name START WITH its present value first',
+       ARRAY(SELECT name FROM ({sequences}) AS it JOIN pg_sequence ON seqrelid = it.oid
+              WHERE CASE WHEN has_table_privilege(it.oid, 'SELECT')
+                         THEN abs(pg_sequence_last_value(it.oid)::numeric - seqstart) END
+                    > CASE seqtypid WHEN 'int2'::regtype THEN 14400 WHEN 'int4'::regtype THEN 1.44e9 ELSE 9e11 END
+              ORDER BY 1)),
       (false, 'an UPDATE or a DELETE of these tables would stop the import, because of a column like json',
        'give them a primary key, unless rows are only inserted',
        ARRAY(SELECT name FROM incomparable WHERE NOT changes ORDER BY 1)),

@@ -1,6 +1,6 @@
 //! Brings the roles. A managed server hides their passwords, so the operator has those in a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -8,22 +8,34 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::password::scram_sha_256;
 use synapse_engine_context::sql;
 use synapse_engine_setup::Finding;
-use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Row};
 
 use super::named;
 use super::source::Source;
+use crate::server::ROLE;
 
 /// Far more than the roles of any server need.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The roles with which a provider runs its servers. They come without a login, because objects may name them.
 const ROLES: &str = "SELECT rolname::text, quote_ident(rolname), rolcanlogin, \
-    rolsuper OR rolname ~ '^(rds(_|admin$|repladmin$|topmgr$)|cloudsql|alloydb|azure(_|su$)|replication$)' \
-    FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1";
+    rolsuper OR rolname ~ '^(rds(_|admin$|repladmin$|topmgr$)|cloudsql|alloydb|azure(_|su$)|replication$)', \
+    rolvaliduntil < now() IS TRUE FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1";
 
 const COMMENTS: &str = "SELECT format('COMMENT ON %s %s IS %L', upper(type), identity, description) \
     FROM pg_shdescription, pg_identify_object(classoid, objoid, 0) \
     WHERE type = 'role' AND name !~ '^pg_' OR (type, identity) = ('database', quote_ident(current_database()))";
+
+/// The roles of the new server, and whether an import leaves them as they are.
+const PRESENT: &str = "SELECT rolname::text, rolsuper OR rolname = $1 FROM pg_roles";
+/// What no fact has a statement for.
+const LIMIT: &str = "SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', datname, datconnlimit) FROM pg_database \
+    WHERE datname = current_database()";
+/// The new server may lack a parameter. `ALTER SYSTEM` is more than an application needs.
+const PARAMETERS: &str = "SELECT format('DO %L', format( \
+        'BEGIN GRANT SET ON PARAMETER %I TO %s %s; EXCEPTION WHEN invalid_name OR undefined_object THEN END', parname, \
+        coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)) \
+    FROM pg_parameter_acl, aclexplode(paracl) WHERE privilege_type = 'SET'";
 
 /// By role. An empty one says that the role is not to sign in.
 #[derive(Default, PartialEq, derive_more::Debug)]
@@ -74,36 +86,40 @@ pub(super) struct Roles {
 impl Roles {
     pub(super) async fn look(source: &Source, target: &Client, mut passwords: Passwords) -> anyhow::Result<Roles> {
         let mut it = Roles::default();
-        let present = target.query("SELECT rolname::text FROM pg_roles", &[]).await?;
-        let present = Vec::from_iter(present.iter().map(|row| row.get::<_, String>(0)));
+        let present = target.query(PRESENT, &[&ROLE]).await?;
+        let present = BTreeMap::<String, bool>::from_iter(present.iter().map(|row| (row.get(0), row.get(1))));
         if let Some(own) = source.dsn.password()? {
             let entry = passwords.0.entry(source.dsn.user().to_owned());
             entry.or_insert_with(|| own.expose().to_owned());
         }
         let (mut lacking, mut wrong, mut kept) = (Vec::new(), Vec::new(), Vec::new());
-        // By the name that facts have: whether the role is new here, and whether it is the provider's.
+        // By the name that facts have: whether the role gets the source's attributes, and whether it is the provider's.
         let mut kinds = BTreeMap::new();
         for row in source.client.query(ROLES, &[]).await? {
             let (name, can_login, is_provider): (String, bool, bool) = (row.get(0), row.get(2), row.get(3));
-            let (password, is_new) = (passwords.0.remove(&name), !present.contains(&name));
-            kinds.insert(format!("role {}", row.get::<_, &str>(1)), (is_new, is_provider));
-            if !is_new {
+            let (password, is_kept) = (passwords.0.remove(&name), present.get(&name) == Some(&true));
+            kinds.insert(format!("role {}", row.get::<_, &str>(1)), (!is_kept, is_provider));
+            if is_kept {
                 kept.extend((can_login && !is_provider).then_some(name));
                 continue;
             }
-            let mut create = format!("CREATE ROLE {}", escape_identifier(&name));
+            let verb = if present.contains_key(&name) { "ALTER" } else { "CREATE" };
+            let mut create = format!("{verb} ROLE {}", escape_identifier(&name));
             match password.filter(|_| can_login) {
                 Some(password) if !password.is_empty() => {
                     let hash = escape_literal(&scram_sha_256(password.as_bytes()));
                     create += &format!(" LOGIN PASSWORD {hash}");
-                    wrong.extend(is_refused(source, &name, &password).await?.then_some(name));
+                    // The source refuses an expired password like a wrong one.
+                    let is_wrong = !row.get::<_, bool>(4) && is_refused(source, &name, &password).await?;
+                    wrong.extend(is_wrong.then_some(name));
                 }
                 None if can_login && !is_provider => lacking.push(name),
-                Some(_) | None => {}
+                Some(_) | None => create += " NOLOGIN",
             }
             it.statements.push(create);
         }
-        it.statements.extend(settings(source, &kinds).await?);
+        let (ours, theirs) = (facts(target).await?, facts(&source.client).await?);
+        it.statements.extend(settings(source, &theirs, &kinds).await?);
         let unknown = Vec::from_iter(passwords.0.into_keys());
         let obstacles = [
             (
@@ -115,6 +131,11 @@ impl Roles {
                 wrong,
                 "the source refuses the passwords of these roles",
                 "correct them in --passwords",
+            ),
+            (
+                with_more(&ours, &theirs, &kinds),
+                "these exist on the new server, with rights or settings that they lack on the source",
+                "drop them on the new server",
             ),
             (
                 unknown,
@@ -144,16 +165,33 @@ async fn is_refused(source: &Source, role: &str, password: &str) -> anyhow::Resu
     Ok(connected.is_err_and(|error| error.code() == Some(&SqlState::INVALID_PASSWORD)))
 }
 
+async fn facts(client: &Client) -> anyhow::Result<Vec<Row>> {
+    let facts = synapse_engine_setup::plain_facts();
+    let facts = format!("SELECT * FROM ({facts}) AS it (object) WHERE object ~ '^(role |database$)'");
+    Ok(client.query_typed(&facts, &[]).await?)
+}
+
+/// An earlier import leaves its roles behind, and they may have lost rights on the source since.
+fn with_more(ours: &[Row], theirs: &[Row], kinds: &BTreeMap<String, (bool, bool)>) -> Vec<String> {
+    let fact = |row: &Row| [0, 1, 2].map(|it| row.get::<_, String>(it));
+    let theirs = BTreeSet::from_iter(theirs.iter().map(fact));
+    let more = ours.iter().map(fact).filter(|it| !theirs.contains(it));
+    let roles = BTreeSet::from_iter(more.map(|[object, ..]| object));
+    Vec::from_iter(roles.into_iter().filter(|it| kinds.get(it) == Some(&(true, false))))
+}
+
 /// Attributes, memberships, settings and comments. No role gets more than the rights of an application.
-async fn settings(source: &Source, kinds: &BTreeMap<String, (bool, bool)>) -> anyhow::Result<Vec<String>> {
+async fn settings(
+    source: &Source,
+    facts: &[Row],
+    kinds: &BTreeMap<String, (bool, bool)>,
+) -> anyhow::Result<Vec<String>> {
     let database = escape_identifier(source.dsn.database());
     let (mut first, mut statements) = (
         vec![format!("REVOKE ALL ON DATABASE {database} FROM PUBLIC")],
         Vec::new(),
     );
-    let facts = synapse_engine_setup::plain_facts();
-    let facts = format!("SELECT * FROM ({facts}) AS it (object) WHERE object ~ '^(role |database$)'");
-    for row in source.client.query_typed(&facts, &[]).await? {
+    for row in facts {
         let (object, part, definition): (&str, &str, &str) = (row.get(0), row.get(1), row.get(2));
         if (object, part) == ("database", "owner") {
             first.push(format!("ALTER DATABASE {database} OWNER TO {definition}"));
@@ -161,13 +199,22 @@ async fn settings(source: &Source, kinds: &BTreeMap<String, (bool, bool)>) -> an
         let is_wanted = match kinds.get(object) {
             Some((_, true)) => false,
             Some(_) if part.starts_with("setting ") || part.starts_with("member of ") => true,
-            Some((is_new, _)) => *is_new && !["", "LOGIN", "SUPERUSER", "REPLICATION"].contains(&part),
+            Some((is_taken, _)) => *is_taken && !["", "LOGIN", "SUPERUSER", "REPLICATION"].contains(&part),
             None => true,
         };
         let statement = row.get::<_, Option<&str>>(4).filter(|_| is_wanted);
         statements.extend(statement.map(|it| it.replacen(":\"DBNAME\"", &database, 1)));
     }
-    Ok([first, statements, source.names(COMMENTS).await?].concat())
+    if sql::has_table(&source.client, "pg_parameter_acl").await? {
+        statements.extend(source.names(PARAMETERS).await?);
+    }
+    Ok([
+        first,
+        statements,
+        source.names(LIMIT).await?,
+        source.names(COMMENTS).await?,
+    ]
+    .concat())
 }
 
 #[cfg(test)]

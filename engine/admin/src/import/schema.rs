@@ -10,7 +10,7 @@ use synapse_engine_setup::Finding;
 use synapse_wal_client::Dsn;
 use tokio::process::Command;
 
-use super::source::{Facts, Source};
+use super::source::{Facts, STEPS, Source};
 use super::{exclude_others, named};
 use crate::draft;
 use crate::server::connect;
@@ -128,10 +128,10 @@ pub(super) async fn facts_of_all(sources: &[Source], findings: &mut Vec<Finding>
     for source in sources {
         let facts = source.facts().await?;
         let mut differing = all.first().map(|first| changed(first, &facts)).unwrap_or_default();
-        differing.retain(|object| object != "database" && !object.starts_with("role "));
+        differing.retain(|object| object != "database" && !object.starts_with("role ") && !object.starts_with(STEPS));
         findings.extend((!differing.is_empty()).then(|| {
             Finding::unmet(format!(
-                "{source} differs from {} in {}; hint: give all sources the same schema",
+                "{source} differs from {} in {}; hint: give all sources the same schema, and the same major version",
                 sources[0],
                 named(&differing)
             ))

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use super::POLL_INTERVAL;
+use super::{POLL_INTERVAL, sequences};
 
 pub(super) const TABLES: &str = include_str!("tables.sql");
 /// How long applications may queue behind us, in successive tries. A table with longer transactions gets the longest again.
@@ -36,6 +36,9 @@ const END_CLIENTS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activit
       AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid)";
 const READ_ONLY: &str = "SELECT option_value FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, \
     pg_options_to_table(setconfig) WHERE (datname, setrole, option_name) = (current_database(), 0, 'default_transaction_read_only')";
+
+/// It begins the name of a sequence's increment and bounds, in which several sources may differ.
+pub(super) const STEPS: &str = "the increment or bounds of sequence ";
 
 /// A digest of each object's definition.
 pub(super) type Facts = BTreeMap<String, String>;
@@ -102,8 +105,11 @@ impl Source {
             "SELECT object, md5(string_agg(part || ' ' || definition, chr(10) ORDER BY part COLLATE \"C\")) \
                FROM ({}) AS it (object, part, definition) \
               WHERE object !~ '[ ]synapse_import([.]|$)' \
-                AND part NOT IN ('trigger synapse_import', 'setting default_transaction_read_only') GROUP BY 1",
-            synapse_engine_setup::plain_facts()
+                AND part NOT IN ('trigger synapse_import', 'setting default_transaction_read_only') GROUP BY 1 \
+              UNION ALL SELECT '{STEPS}' || name, concat_ws(' ', seqincrement, seqmin, seqmax) \
+               FROM ({}) AS it JOIN pg_sequence ON seqrelid = it.oid",
+            synapse_engine_setup::plain_facts(),
+            sequences::ALL
         );
         let rows = self.client.query_typed(&sql, &[]).await?;
         Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())

@@ -126,7 +126,7 @@ impl SourceStatus {
                 "{source} has lost the import's slot; hint: run `synapsectl import cancel`, and begin again"
             )),
             Some(_) => (!self.feed.is_connected)
-                .then(|| format!("the subscription to {source} does not run; hint: the first node's server logs why")),
+                .then(|| format!("the subscription to {source} does not run; hint: the first node's server logs why. If that lasts, run `synapsectl import cancel`, and begin again")),
         }
     }
 }

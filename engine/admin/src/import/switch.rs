@@ -15,7 +15,7 @@ use super::running::{Import, Stage};
 use super::schema::changed;
 use super::sequences::{self, Positions};
 use super::source::{Facts, Source, TABLES};
-use super::{named, views};
+use super::{merging, named, views};
 
 /// The writes are stopped once a mark takes no longer than this. After so many tries they are anyway.
 const NEAR: Duration = Duration::from_millis(200);
@@ -108,6 +108,7 @@ impl Import {
         // A change of the schema may keep the mark from arriving.
         let is_whole = async { refuse(&lacking.await?.concat()) };
         try_join(self.catch_up(), is_whole).await?;
+        merging::require_same(&self.sources, &self.gate.same).await?;
         self.bring_sequences(brought).await?;
         views::refresh(&self.target, &self.sources[0]).await?;
         // The quorum takes this node's commits in their order.

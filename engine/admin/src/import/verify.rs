@@ -19,10 +19,9 @@ use super::running::Import;
 use super::source::Source;
 
 /// By name, because a table that inherits can have its columns in another order after a dump.
-const PUBLISHED: &str = "SELECT prrelid::regclass::text, coalesce(( \
-        SELECT string_agg('t.' || quote_ident(attname), ', ' ORDER BY attname COLLATE \"C\") FROM pg_attribute \
-         WHERE attrelid = prrelid AND attnum > 0 AND NOT attisdropped), '') \
-    FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid \
+const COLUMNS: &str = "SELECT concat(string_agg('t.' || quote_ident(attname), ', ' ORDER BY attname COLLATE \"C\")) \
+    FROM pg_attribute WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped";
+const PUBLISHED: &str = "SELECT prrelid::regclass::text FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid \
     WHERE pubname = 'synapse_import' AND prrelid <> 'synapse_import.marks'::regclass";
 const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT";
 /// How many subscriptions wait for this session.
@@ -45,7 +44,7 @@ struct Difference {
 
 /// It does not depend on the rows' order, and that of several sources is their sum.
 #[derive(Clone, Copy, Default, PartialEq)]
-struct Digest {
+pub(super) struct Digest {
     rows: u64,
     sum: i128,
 }
@@ -65,6 +64,7 @@ impl Import {
         self.exclude_others().await?;
         self.require_following()?;
         super::switch::require_fit(self).await?;
+        super::merging::require_same(&self.sources, &self.gate.same).await?;
         self.compare().await
     }
 
@@ -73,24 +73,24 @@ impl Import {
         reader.batch_execute("SET jit = off; SET lock_timeout = 0").await?;
         let connect = |it: &Source| Source::connect(it.number, it.dsn.clone());
         let readers = try_join_all(self.sources.iter().map(connect)).await?;
-        // For each table its columns, and the sources that publish it.
-        let mut tables = BTreeMap::<String, (String, Vec<usize>)>::new();
+        // For each table the sources that publish it.
+        let mut tables = BTreeMap::<String, Vec<usize>>::new();
         for (index, source) in self.sources.iter().enumerate() {
-            for row in source.client.query(PUBLISHED, &[]).await? {
-                tables
-                    .entry(row.get(0))
-                    .or_insert((row.get(1), Vec::new()))
-                    .1
-                    .push(index);
+            for table in source.names(PUBLISHED).await? {
+                tables.entry(table).or_default().push(index);
             }
         }
         let (bar, mut verified) = (Progress::new("comparing the rows"), Verified::default());
-        for (table, (columns, of)) in tables {
+        for (table, of) in tables {
             let pairs = Vec::from_iter(of.into_iter().map(|it| (&self.sources[it], &readers[it].client)));
             let compared = async {
                 self.take_snapshots(&table, &pairs, &reader).await?;
-                let theirs = try_join_all(pairs.iter().map(|it| digest(it.1, &table, &columns)));
-                try_join(theirs, digest(&reader, &table, &columns)).await
+                let finish = async |reader: &Client| {
+                    let digest = digest(reader, &table).await?;
+                    reader.batch_execute("COMMIT").await?;
+                    anyhow::Ok(digest)
+                };
+                try_join(try_join_all(pairs.iter().map(|it| finish(it.1))), finish(&reader)).await
             };
             let compared = compared.await.inspect_err(|_| bar.end());
             let (theirs, ours) = compared.with_context(|| format!("cannot compare {table}"))?;
@@ -129,13 +129,12 @@ impl Import {
     }
 }
 
-/// Ends the reader's transaction.
-async fn digest(reader: &Client, table: &str, columns: &str) -> anyhow::Result<Digest> {
+pub(super) async fn digest(reader: &Client, table: &str) -> anyhow::Result<Digest> {
+    let columns: String = reader.query_one(COLUMNS, &[&table]).await?.get(0);
     let sql = format!(
         "SELECT count(*), coalesce(sum(hashtextextended(ROW({columns})::text COLLATE \"C\", 0)), 0)::text FROM ONLY {table} AS t"
     );
     let row = reader.query_typed_one(&sql, &[]).await?;
-    reader.batch_execute("COMMIT").await?;
     Ok(Digest {
         rows: row.get::<_, i64>(0).unsigned_abs(),
         sum: row.get::<_, &str>(1).parse()?,
