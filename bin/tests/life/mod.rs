@@ -116,6 +116,11 @@ fn an_import_names_its_obstacles_takes_several_sources_and_leaves_them_as_they_w
 }
 
 #[test]
+fn an_import_whose_first_node_was_resynced_is_compared_before_its_switch() {
+    tell(9400, &[PATIENT, SOURCE, include_str!("resync.sh")]);
+}
+
+#[test]
 fn an_import_of_ten_times_the_rows_needs_no_more_memory() {
     tell(9000, &[PATIENT, SOURCE, include_str!("memory.sh")]);
 }
