@@ -22,6 +22,7 @@ sql 1 'CREATE TABLE memo (id int PRIMARY KEY); INSERT INTO memo VALUES (1)'
 sql 2 'ALTER SUBSCRIPTION warehouse REFRESH PUBLICATION'
 ask "$(endpoint 1)" 'INSERT INTO note VALUES (1)'
 soon is '1|1' sql 2 'SELECT * FROM note, memo'
+soon says 'warning: these replication slots read this server alone*: warehouse;' ctl 1 status
 
 says 'wiki*does not replicate it' ask "$(endpoint 1) dbname=wiki" 'INSERT INTO note VALUES (1)'
 says 'database "none" does not exist' ask "$(endpoint 1) dbname=none" 'SELECT'

@@ -139,8 +139,22 @@ async fn look(shared: &Shared, client: &mut Option<Client>, databases: &mut Othe
             .map(str::to_owned),
     );
     advice.extend(databases.warning(&connected).await?);
+    advice.extend(consumers(&connected).await?);
     *client = Some(connected);
     Ok(Reading { slot, archive, advice })
+}
+
+/// A slot of one server shows what that server has written, and not what the cluster has committed.
+async fn consumers(client: &Client) -> Result<Option<String>, Error> {
+    let sql = "SELECT pg_catalog.string_agg(slot_name, ', ' ORDER BY slot_name) FROM pg_catalog.pg_replication_slots \
+        WHERE database = pg_catalog.current_database() AND NOT temporary AND slot_name !~ '^(synapse_|pg_[0-9]+_sync_)'";
+    let names: Option<String> = client.query_one(sql, &[]).await?.try_get(0)?;
+    Ok(names.map(|names| {
+        format!(
+            "these replication slots read this server alone, so they can get commits that a failover undoes, and miss rows \
+             of other nodes: {names}; hint: see \"Change data capture\" in the manual"
+        )
+    }))
 }
 
 /// `None` on a standby.
