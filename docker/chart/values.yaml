@@ -54,6 +54,6 @@ serviceAccountName: ""
 imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
-# Empty: nodes prefer different machines.
+# Empty: the nodes of a cell prefer different regions, zones and machines.
 affinity: {}
 podAnnotations: {}

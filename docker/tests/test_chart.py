@@ -100,6 +100,11 @@ class Chart(unittest.TestCase):
         for part in plain + full + render(nodes=1, backup=ON_A_CLAIM, endpoint={"enabled": True, "quorum": False}):
             kubernetes_validate.validate(part, "1.34", strict=True)
 
+    def test_the_pods_of_a_cell_prefer_different_regions_zones_and_machines(self):
+        spec = of_kind("StatefulSet", render())["shop-synapse"]["template"]["spec"]
+        terms = spec["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+        self.assertEqual([it["podAffinityTerm"]["topologyKey"].split("/")[1] for it in terms], ["region", "zone", "hostname"])
+
     def test_wrong_values_are_refused_by_name(self):
         for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))

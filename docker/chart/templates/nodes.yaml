@@ -35,11 +35,13 @@ spec:
         {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "topology.kubernetes.io/region" "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
             - weight: 100
               podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
+                topologyKey: {{ . }}
                 labelSelector:
                   matchLabels: {{- $cell.selector | nindent 20 }}
+            {{- end }}
         {{- end }}
       containers:
         - name: postgres
