@@ -18,6 +18,7 @@ mod import;
 mod link;
 mod mcp;
 mod node;
+mod regions;
 mod role;
 mod sandbox;
 mod schema;

@@ -21,7 +21,7 @@ use synapse_bin_console::columns::{aligned, listed, row};
 /// A running daemon answers within this time.
 const ALIVE: Duration = Duration::from_secs(2);
 
-/// List, add, resync, drain and remove nodes, or uninstall SynapseDB from a database
+/// List, add, resync, drain, evict and remove nodes, or uninstall SynapseDB from a database
 #[derive(Subcommand)]
 pub(crate) enum Node {
     /// List the members of the cluster, and whether each is alive
@@ -33,6 +33,7 @@ pub(crate) enum Node {
     Drain(DrainOptions),
     /// Let a drained node take writes again
     Resume(OneNode),
+    Evict(EvictOptions),
     Remove(RemoveOptions),
     Detach(DetachOptions),
 }
@@ -49,6 +50,18 @@ pub(crate) struct JoinOptions {
     replace_local: bool,
     /// Really delete these rows
     #[arg(long, requires = "replace_local")]
+    confirm: bool,
+}
+
+/// Go on without members that are away, so that any table can be changed. Each is copied again when it returns. A majority
+/// of its cell has to answer
+#[derive(Args)]
+pub(crate) struct EvictOptions {
+    /// The nodes to evict
+    #[arg(required = true, value_name = "NODE")]
+    nodes: Vec<String>,
+    /// Really evict them
+    #[arg(long)]
     confirm: bool,
 }
 
@@ -104,6 +117,8 @@ pub(crate) struct Members {
     leaving: Vec<String>,
     #[serde(default)]
     left: BTreeMap<String, u32>,
+    #[serde(default)]
+    regions: Vec<crate::regions::Region>,
 }
 
 #[derive(Deserialize)]
@@ -114,6 +129,7 @@ struct Member {
     state: String,
     #[serde(default)]
     drained: bool,
+    region: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -153,6 +169,7 @@ impl Node {
             Node::Join(options) => return options.run(reach, output),
             Node::Drain(options) => return options.run(reach, output),
             Node::Resume(node) => return node.resume(reach, output),
+            Node::Evict(options) => return options.run(reach, output),
             Node::Remove(options) => return options.run(reach, output),
             Node::Detach(options) => options,
         };
@@ -199,24 +216,37 @@ impl Members {
         listed(members.chain(left))
     }
 
+    /// What `status` says of regions.
+    pub(crate) fn region_lines(&self) -> Vec<String> {
+        let all = self.members.iter().chain(self.other_cells.values().flatten());
+        let without = all.filter(|it| it.region.is_none()).map(|it| it.node.as_str());
+        crate::regions::lines(&self.regions, &Vec::from_iter(without))
+    }
+
     fn text(&self) -> String {
         let mut cells: BTreeMap<_, _> = self.other_cells.iter().collect();
         cells.insert(&self.cell, &self.members);
-        let with_cell = |mut row: Vec<String>, cell: &str| {
+        let with_cell = |mut row: Vec<String>, cell: &str, region: &str| {
             row.extend((cells.len() > 1).then(|| cell.to_owned()));
+            row.extend((!self.regions.is_empty()).then(|| region.to_owned()));
             row
         };
-        let mut rows = vec![with_cell(row(["NODE", "STATE", "ADDRESS", "PLACE"]), "CELL")];
+        let mut rows = vec![with_cell(row(["NODE", "STATE", "ADDRESS", "PLACE"]), "CELL", "REGION")];
         for (cell, members) in &cells {
             rows.extend(members.iter().map(|member| {
                 let place = member.place.map_or_else(|| "-".to_owned(), |place| place.to_string());
                 let address = member.address.as_deref().unwrap_or("-");
                 let state = if member.drained { "drained" } else { &member.state };
-                with_cell(row([member.node.as_str(), state, address, &place]), cell.as_str())
+                let region = member.region.as_deref().unwrap_or("-");
+                with_cell(
+                    row([member.node.as_str(), state, address, &place]),
+                    cell.as_str(),
+                    region,
+                )
             }));
         }
         let left = self.left.keys().map(|node| row([node.as_str(), "left", "-", "-"]));
-        rows.extend(left.map(|row| with_cell(row, self.cell.as_str())));
+        rows.extend(left.map(|row| with_cell(row, self.cell.as_str(), "-")));
         let mut text = aligned(&rows);
         for node in &self.leaving {
             text += &format!("{node} was removed; its last transactions are still on their way\n");
@@ -287,6 +317,15 @@ impl OneNode {
     fn resume(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (resumed, body) = reach.change::<Drained>("/v1/node/resume", &json!({ "node": self.name }))?;
         output.pass(&body, || format!("{} takes writes again\n", resumed.node))?;
+        Ok(Exit::Done)
+    }
+}
+
+impl EvictOptions {
+    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        let wanted = json!({ "nodes": self.nodes, "confirm": self.confirm });
+        let (evicted, body) = reach.change::<Removed>("/v1/node/evict", &wanted)?;
+        output.pass(&body, || format!("evicted {}\n", evicted.removed.join(" and ")))?;
         Ok(Exit::Done)
     }
 }

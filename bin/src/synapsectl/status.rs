@@ -126,6 +126,7 @@ fn text(status: &Status) -> String {
     lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
     lines.extend(status.notes.iter().map(|it| format!("note: {it}")));
     lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
+    lines.extend(status.membership.iter().flat_map(crate::node::Members::region_lines));
     lines.extend(status.writer.iter().map(|it| format!("writer     {it}")));
     lines.extend(status.sharding.iter().flat_map(crate::cell::lines));
     let (confirmed, retained) = (&slot.confirmed_lsn, bytes(slot.retained_bytes));

@@ -15,7 +15,7 @@ const ONLY_READ: &str = "status, health, wait, verify, schema diff, schema statu
 const BY_ROUTES: &str = "table set, table shard, table reference, table unshard, table restore, shard move, shard rebalance, shard pin, \
     shard unpin, shard pause, shard resume, shard cancel, cell add, cell remove, cell set, cell drain, cell settle, cell restore, apply retry, apply skip, \
     conflict check, link hold, link resume, cert adopt, cert renew, cert rotate, cert revoke, node add, node join, node drain, node resume, \
-    node remove, writer move, upgrade run, backup take, backup point, token create, token revoke";
+    node evict, node remove, writer move, upgrade run, backup take, backup point, token create, token revoke";
 const BY_SQL: &str = "schema apply, schema rollback, role create, role rotate, role drop, mcp";
 const WITHOUT_A_DAEMON: &str = "cert init, cert issue, node detach, import switch, import cancel";
 

@@ -134,3 +134,8 @@ fn a_type_keeps_its_oid_for_five_drivers_through_a_join_a_failover_and_a_move() 
 fn a_node_whose_types_have_other_oids_is_named_until_it_is_replaced() {
     tell(9200, &[PATIENT, include_str!("types.sh"), include_str!("oids.sh")]);
 }
+
+#[test]
+fn a_region_is_lost_and_evicted_and_gets_the_writer_back() {
+    tell(9300, &[include_str!("regions.sh")]);
+}

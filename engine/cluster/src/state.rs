@@ -2,6 +2,7 @@
 
 mod endpoints;
 mod members;
+mod regions;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use synapse_wal_types::Lsn;
 use crate::terms::Terms;
 use crate::{Authority, Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
 pub use endpoints::{EndpointCertificate, Endpoints};
+pub use regions::{Location, Loss};
 pub use turns::{TurnCommit, TurnRecord};
 
 /// What the nodes of a cluster agree on. It is a function of the commands alone.

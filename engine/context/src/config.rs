@@ -14,7 +14,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_identity::{CellName, NodeId, Region};
 use synapse_engine_transport::ClusterName;
 use synapse_engine_transport::cert::ValidFor;
 use synapse_wal_client::Dsn;
@@ -73,6 +73,8 @@ pub struct NodeSection {
     /// The cell that the node joins. It holds the rows of that cell only.
     #[serde(default)]
     pub cell: CellName,
+    /// Where its machine is.
+    pub region: Option<Region>,
 }
 
 /// `[postgres]`: the node's server.

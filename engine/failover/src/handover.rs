@@ -12,6 +12,8 @@ use crate::time::{after, between, timeout};
 use crate::{Candidate, DISK_TIMEOUT, Error, Fence, Fitness, Host, Reply, Request, Unfinished, lease, witness};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// New transactions wait so long for the open ones, at each try to return the lease.
+const RETURN_PATIENCE: Duration = Duration::from_secs(1);
 /// How many prepared transactions a message names.
 const NAMED_MAX: usize = 5;
 
@@ -51,6 +53,39 @@ pub async fn give_way(host: &impl Host) {
             }
         }
         host.sleep(host.settings().failover_after).await;
+    }
+}
+
+/// Runs for ever on each node that may write. The law **the writer returns**: it does not stay while a node with a higher
+/// priority has been fit for `return-after`.
+pub async fn give_back(host: &impl Host) {
+    let (settings, mut fit_since) = (host.settings(), BTreeMap::new());
+    let Some(return_after) = settings.return_after else {
+        return std::future::pending().await;
+    };
+    loop {
+        host.sleep(settings.failover_after).await;
+        let mut nodes = BTreeMap::new();
+        if host.memory().lock().fence.is_some() {
+            let call = Call(Request::Candidate, settings.failover_after, Reply::candidate);
+            nodes = call.to_all(host, |_| false).await;
+        }
+        let now = host.now();
+        nodes.retain(|_, it| it.unfit.is_none() && it.priority > settings.priority);
+        fit_since.retain(|node, _| nodes.contains_key(node));
+        nodes.retain(|node, _| between(*fit_since.entry(*node).or_insert(now), now) >= return_after);
+        let Some(to) = lease::best(host, &nodes) else { continue };
+        tracing::info!(%to, "this node returns the writer lease to one with a higher priority");
+        // Nothing is wrong with this node, so no client loses a transaction for it.
+        let wanted = Move {
+            to: Some(to),
+            patience: RETURN_PATIENCE,
+            force: false,
+        };
+        if let Err(error) = hand_over(host, wanted).await {
+            tracing::warn!(%to, %error, "cannot return the writer lease; trying again after return-after");
+        }
+        fit_since.clear();
     }
 }
 

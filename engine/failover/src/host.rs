@@ -43,6 +43,8 @@ pub struct Settings {
     pub degrade_after: Option<Duration>,
     /// Of the nodes that are fit, one with the highest becomes the writer.
     pub priority: u16,
+    /// The writer hands over to a node with a higher priority that has been fit for so long.
+    pub return_after: Option<Duration>,
 }
 
 impl Settings {

@@ -113,3 +113,26 @@ proptest! {
         prop_assert_eq!(set(&a).difference(&set(&a)), ColumnSet::new());
     }
 }
+
+#[test]
+fn a_region_lies_in_those_that_its_name_begins_with() {
+    let region = |text: &str| text.parse::<crate::Region>();
+    for bad in ["", "/eu", "eu/", "eu//fra", "EU", "eu fra", &"a".repeat(64)] {
+        assert!(region(bad).is_err(), "{bad}");
+    }
+    let own = region("eu/fra/1a").unwrap();
+    assert_eq!(
+        Vec::from_iter(own.levels().map(|it| it.to_string())),
+        ["eu", "eu/fra", "eu/fra/1a"]
+    );
+    for (other, contains, nearness) in [
+        ("eu", true, 1),
+        ("eu/fr", false, 1),
+        ("eu/fra/1a", true, 3),
+        ("us/fra", false, 0),
+    ] {
+        let other = region(other).unwrap();
+        let found = (other.contains(&own), crate::Region::nearness(Some(&own), Some(&other)));
+        assert_eq!(found, (contains, nearness), "{other}");
+    }
+}

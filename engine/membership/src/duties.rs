@@ -2,7 +2,8 @@
 //! crash.
 
 use synapse_engine_cluster::reconfiguration::Carryover;
-use synapse_engine_cluster::{Command, Profile, State};
+use synapse_engine_cluster::{Command, Location, Profile, State};
+use synapse_engine_context::config::endpoint::Writes;
 use synapse_engine_context::peer::Peer;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::lock;
@@ -22,6 +23,20 @@ fn description(shared: &Shared, state: &State) -> Option<Command> {
         commands: Command::VERSION,
     };
     (profile != *known).then_some(Command::Describe { node, profile })
+}
+
+/// Where this node is, if the others know something else.
+fn location(shared: &Shared, state: &State) -> Vec<Command> {
+    if !state.members(shared.cell()).contains(shared.me) {
+        return Vec::new();
+    }
+    let endpoint = shared.config.endpoint.as_ref();
+    let as_writer = endpoint.filter(|it| it.writes == Writes::One && it.priority > 0);
+    let location = shared.config.node.region.clone().map(|region| Location {
+        region,
+        writer: as_writer.map(|it| it.quorum_size.map_or(0, |size| size.get().into())),
+    });
+    state.relocate(shared.me.node, location.as_ref())
 }
 
 /// Only a node with an endpoint acknowledges commits for a quorum. What is pruned, all have applied.
@@ -70,5 +85,6 @@ pub(crate) fn due(shared: &Shared, state: &State, carryover: &mut Carryover) -> 
             (applied && members.removed().all(held)).then_some(MemberChange::Complete { asked, by })
         }
     });
-    said.map(Command::Member).chain(description(shared, state)).collect()
+    let said = said.map(Command::Member).chain(description(shared, state));
+    said.chain(location(shared, state)).collect()
 }

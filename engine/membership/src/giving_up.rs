@@ -2,11 +2,12 @@
 //!
 //! At the journal's limit nothing more is shipped to anybody, and the servers keep their WAL until the disks are full. So
 //! the others go on without a member that nobody has reached for a while, once a journal is nearly full. When it comes back
-//! it is filled again.
+//! it is filled again. An operator can do the same earlier, so that the schema may change without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use synapse_engine_cluster::reconfiguration::may_give_up;
 use synapse_engine_cluster::{Command, Reply, State};
 use synapse_engine_context::shared::UNPOISONED;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::membership::{LOG_TIMEOUT, Membership};
 use crate::presence::Health;
+use crate::removing::{NOT_AGREED, NotChanged, stopping};
 
 /// How full this node's journal is, in percent of its limit, when members are given up.
 const FULL_PERCENT: u64 = 90;
@@ -59,6 +61,53 @@ impl Membership {
             lacked += log.bytes() / 100 * (100 * (end - has)).checked_div(end - begin).unwrap_or(0);
         }
         2 * lacked >= all
+    }
+
+    /// These members, if they may be evicted now.
+    ///
+    /// # Errors
+    /// [`NotChanged`].
+    pub fn evictable(&self, nodes: &BTreeSet<NodeId>) -> Result<Vec<Origin>, NotChanged> {
+        let state = self.state().ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
+        let (away, answers) = (self.away_for(Duration::ZERO), |node| {
+            node == self.shared.me.node || self.is_alive(node)
+        });
+        for node in nodes.iter().copied() {
+            let cell = state.cell_of(node).ok_or(NotChanged::Unknown(node))?;
+            // Only a successor can tell which of a writer's last commits stand.
+            let writers = [self.writer_of(cell), state.terms(cell).open().map(|it| it.writer)];
+            let why = if !away.contains(&node) {
+                format!("{node} does not count as failed; hint: `synapsectl node remove` takes out a node that runs")
+            } else if !may_give_up(state.members(cell), answers) {
+                format!(
+                    "no majority of cell {cell} answers, so {node} may have commits that the others lack; hint: if it is lost \
+                     for good, run `synapsectl node remove`"
+                )
+            } else if writers.iter().flatten().any(|it| it.node == node) {
+                format!(
+                    "{node} is still the writer of cell {cell}; hint: try again when `synapsectl status` shows its successor"
+                )
+            } else {
+                continue;
+            };
+            return Err(NotChanged::Refused(why));
+        }
+        Ok(state.origins().filter(|it| nodes.contains(&it.node)).collect())
+    }
+
+    /// Gives up members that are away, however empty the journals are.
+    ///
+    /// # Errors
+    /// [`NotChanged`].
+    pub fn evict<'a>(&'a self, nodes: &'a BTreeSet<NodeId>) -> BoxFuture<'a, Result<(), NotChanged>> {
+        Box::pin(async move {
+            let log = self.open_log().ok_or_else(stopping)?;
+            log.read(LOG_TIMEOUT).await?;
+            let commands = self.evictable(nodes)?.into_iter().map(Command::GiveUp);
+            let replies = log.propose(commands.collect(), LOG_TIMEOUT).await?;
+            let refusal = replies.into_iter().find_map(Reply::refusal);
+            refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+        })
     }
 
     /// Removes members that are away, if this node's journal is nearly full.

@@ -58,4 +58,4 @@ pub use renewing::keep_certificate;
 pub use respondents::{Malformed, Request, Respondent, Response, Subject, Unanswered};
 pub use token::{InvalidToken, JoinToken, Secret};
 pub use vacating::{Vacancies, give_up_vacancy, is_vacant, vacate};
-pub use view::{LogView, MemberView, View};
+pub use view::{LogView, MemberView, RegionView, View};

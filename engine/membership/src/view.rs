@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_cluster::{Loss, State};
+use synapse_engine_identity::{CellName, NodeId, Region};
 
 use crate::membership::Membership;
 use crate::presence::Health;
@@ -26,6 +27,21 @@ pub struct View {
     pub leaving: Vec<String>,
     /// Nodes that were removed and have not come back, each with its last incarnation.
     pub left: BTreeMap<NodeId, u32>,
+    /// The regions of all members, and the wider ones that these lie in.
+    pub regions: Vec<RegionView>,
+}
+
+/// One region, and what its loss would stop. A member without a region counts as lost with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct RegionView {
+    /// Its name.
+    pub region: Region,
+    /// The members there.
+    pub nodes: Vec<NodeId>,
+    /// The cells that would take no writes.
+    pub stops_cells: Vec<CellName>,
+    /// Whether the metadata log would lack a majority, so that no cell could fail over.
+    pub stops_metadata_log: bool,
 }
 
 /// One member.
@@ -43,6 +59,8 @@ pub struct MemberView {
     pub state: Health,
     /// Whether it takes no writes, because it is drained.
     pub drained: bool,
+    /// Where its machine is, if its configuration says so.
+    pub region: Option<Region>,
 }
 
 /// The metadata log, as this node knows it.
@@ -85,6 +103,7 @@ impl Membership {
     pub fn view(&self) -> View {
         let (members, health) = (self.shared.members(), self.health());
         let (me, state) = (self.shared.me.node, self.state());
+        let locations = state.as_ref().map(|it| it.locations()).unwrap_or_default();
         let view = |(node, member): (NodeId, &synapse_engine_replication::Member)| MemberView {
             node,
             incarnation: member.incarnation.0,
@@ -96,6 +115,7 @@ impl Membership {
                 health.get(&node).copied().unwrap_or(Health::Unknown)
             },
             drained: state.as_ref().is_some_and(|state| state.is_drained(node)),
+            region: locations.get(&node).map(|it| it.region.clone()),
         };
         let gone = members.past().map(|(origin, _)| origin).chain(members.removed());
         let left = gone.filter(|origin| members.get(origin.node).is_none());
@@ -111,6 +131,19 @@ impl Membership {
             leader: self.leader().map(|leader| leader.node),
             members: members.iter().map(view).collect(),
             leaving: members.removed().map(|removed| removed.to_string()).collect(),
+            regions: state.as_deref().map(|it| self.regions(it)).unwrap_or_default(),
         }
+    }
+
+    fn regions(&self, state: &State) -> Vec<RegionView> {
+        let voters = self.open_log().map(|log| log.progress().voters).unwrap_or_default();
+        let view = |loss: Loss| RegionView {
+            region: loss.region,
+            nodes: loss.nodes,
+            stops_cells: loss.cells,
+            stops_metadata_log: loss.stops_log,
+        };
+        let losses = state.losses(&Vec::from_iter(voters.iter().map(|it| it.node)));
+        losses.into_iter().map(view).collect()
     }
 }

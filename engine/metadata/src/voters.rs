@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use openraft::{ChangeMembers, EmptyNode, RaftMetrics};
 use synapse_engine_cluster::State;
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_identity::{CellName, NodeId, Region};
 
 use crate::types::Voter;
 
@@ -48,38 +48,60 @@ pub(crate) fn next_change(
     let near = nodes.difference(&voters).filter(is_near).copied().collect();
     let cell_of = |voter: Voter| state.cell_of(voter.0.node).unwrap_or_default();
     let seats = seats(members.iter().copied().map(cell_of));
-    spread(voters, near, (metrics.id, seats), cell_of, |it| {
+    let locations = state.locations();
+    let place_of = |voter: Voter| (locations.get(&voter.0.node).map(|it| &it.region), cell_of(voter));
+    spread(voters, near, (metrics.id, seats), place_of, |it| {
         away.contains(&it.0.node)
     })
 }
 
-/// How many members should vote. Their sites are unknown, but a cell has its nodes in different ones. So a site has at most
+/// How many members should vote. Their sites may be unknown, but a cell has its nodes in different ones. So a site has at most
 /// one vote for each cell, and that must be less than half.
 fn seats(cells: impl Iterator<Item = CellName>) -> usize {
     VOTERS.max(2 * BTreeSet::from_iter(cells).len() + 1)
 }
 
-/// The next step towards so many voters, all of whom answer, and as few in one cell as can be. So the loss of a cell takes few
-/// votes. A new voter comes before an old one goes, and the leader stays.
-fn spread(
+/// How many others of these would be lost with a member: with its widest region, with its own, and with its cell.
+fn crowd<'a>(
+    voters: impl Iterator<Item = Voter>,
+    of: Voter,
+    place_of: impl Fn(Voter) -> (Option<&'a Region>, CellName),
+) -> [usize; 3] {
+    let (region, cell) = place_of(of);
+    let others = voters.filter(|it| *it != of).map(&place_of);
+    others.fold([0; 3], |[wide, own, of_cell], it| {
+        let is_in_own = it.0 == region;
+        [
+            wide + usize::from(is_in_own || Region::nearness(it.0, region) > 0),
+            own + usize::from(is_in_own),
+            of_cell + usize::from(it.1 == cell),
+        ]
+    })
+}
+
+/// The next step towards so many voters, all of whom answer, and as few in one region and then in one cell as can be. So the loss
+/// of either takes few votes. A new voter comes before an old one goes, and the leader stays.
+fn spread<'a>(
     mut voters: BTreeSet<Voter>,
     mut near: BTreeSet<Voter>,
     (leader, seats): (Voter, usize),
-    cell_of: impl Fn(Voter) -> CellName,
+    place_of: impl Fn(Voter) -> (Option<&'a Region>, CellName),
     is_away: impl Fn(Voter) -> bool,
 ) -> Option<ChangeMembers<Voter, EmptyNode>> {
-    let in_cell = |voters: &BTreeSet<Voter>, of: Voter| voters.iter().filter(|it| cell_of(**it) == cell_of(of)).count();
+    let among = |voters: &BTreeSet<Voter>, of: Voter| crowd(voters.iter().copied(), of, &place_of);
     let others = voters.iter().copied().filter(|voter| *voter != leader);
-    let first_to_go = others.min_by_key(|voter| Reverse((is_away(*voter), in_cell(&voters, *voter))));
+    let first_to_go = others.min_by_key(|voter| Reverse((is_away(*voter), among(&voters, *voter))));
     // A majority of eight leaves one of seven. A cluster that has had more keeps them: some may be down.
     if voters.len() == seats + 1 {
         return first_to_go.map(|voter| ChangeMembers::RemoveVoters([voter].into()));
     }
-    let most = first_to_go.map_or(0, |voter| in_cell(&voters, voter));
     let mut promoted = BTreeSet::new();
     near.retain(|voter| !is_away(*voter));
-    while let Some(next) = near.iter().copied().min_by_key(|voter| in_cell(&voters, *voter)) {
-        let is_better = first_to_go.is_some_and(&is_away) || in_cell(&voters, next) + 1 < most;
+    while let Some(next) = near.iter().copied().min_by_key(|voter| among(&voters, *voter)) {
+        let is_better = first_to_go.is_some_and(|old| {
+            let others = voters.iter().copied().filter(|it| *it != old);
+            is_away(old) || crowd(others, next, &place_of) < among(&voters, old)
+        });
         let replaces = promoted.is_empty() && voters.len() == seats && is_better;
         if voters.len() >= seats && !replaces {
             break;

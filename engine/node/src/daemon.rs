@@ -68,6 +68,7 @@ impl Daemon {
             own: Some(Arc::clone(&writer.endpoints) as _),
             file: shared.config.file.clone(),
             audit: audit.clone(),
+            region: shared.config.node.region.clone(),
         };
         let listens = shared
             .config

@@ -252,6 +252,7 @@ fn changes_of_the_cluster() -> Vec<Route> {
             "Removes other nodes from the cluster",
             members::remove,
         ),
+        change("/v1/node/evict", "Goes on without nodes that are away", members::evict),
         change("/v1/node/drain", "Has a node refuse writes", members::drain),
         change("/v1/node/resume", "Has a node take writes again", members::resume),
         change(

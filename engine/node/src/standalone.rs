@@ -44,6 +44,7 @@ pub fn run_endpoint(
                 own: None,
                 file: config.file,
                 audit: Audit::of(&config.node.data_dir, config.node.name.as_str()),
+                region: config.node.region.clone(),
             },
         );
         tokio::spawn(reload_files(

@@ -12,6 +12,8 @@ mod other_cell;
 mod sequence;
 mod world;
 
+use std::rc::Rc;
+
 pub use crate::history::Law;
 use world::World;
 
@@ -54,6 +56,8 @@ pub enum Mutant {
     QuorumOfStrangers,
     /// A majority of the metadata log gives up a member, whichever cells it is of.
     GivenUpByStrangers,
+    /// A writer pays no heed to `return-after`.
+    WriterStays,
     /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
     ResentAsWrite,
     /// An undo takes the row that has a key now for the one that had it.
@@ -76,7 +80,18 @@ pub struct Counts {
 /// # Errors
 /// The first law that is broken.
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
-    let world = World::new(seed, mutant);
+    run_in(&World::new(seed, mutant, None))
+}
+
+/// The same with priorities and `return-after`, so that the writer returns in the middle of the faults.
+///
+/// # Errors
+/// The first law that is broken.
+pub fn run_returning(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
+    run_in(&World::new(seed, mutant, Some(world::FAILOVER_AFTER)))
+}
+
+fn run_in(world: &Rc<World>) -> Result<Counts, Law> {
     world
         .tasks
         .spawn(crate::tasks::Owner::World, clients::run(world.clone()));

@@ -31,6 +31,9 @@ pub enum Law {
     /// When a majority runs and is linked, a commit is acknowledged without an operator.
     #[error("writes resume")]
     WritesResume,
+    /// With `return-after`, the running node with the highest priority becomes the writer.
+    #[error("the writer returns")]
+    WriterReturns,
     /// A number of a sequence is above all that earlier writers have given.
     #[error("ids only grow")]
     IdsOnlyGrow,

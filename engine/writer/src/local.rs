@@ -56,6 +56,7 @@ impl Local {
             awaits_applied: self.config.quorum == Quorum::Applied,
             degrade_after: self.config.quorum_degrade_after,
             priority: self.config.priority,
+            return_after: self.config.return_after,
         }
     }
 

@@ -92,6 +92,7 @@ impl Writer {
                 () = ping::run(host, &*unusable), if serves => {}
                 () = lease::follow(host), if serves => {}
                 () = handover::give_way(host), if serves => {}
+                () = handover::give_back(host), if serves => {}
                 () = read_only::run(local, &host.health), if serves => {}
                 () = host.exposed.run(host), if serves => {}
                 () = self.intruders.run(local), if serves => {}

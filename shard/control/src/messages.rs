@@ -1,7 +1,7 @@
 //! The messages of tunnel protocol 1.
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, Region, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
@@ -115,6 +115,8 @@ pub struct Report {
     pub other_locale: Appended<Option<String>>,
     /// Whether its database is being imported, so that no client may use it.
     pub imports: Appended<bool>,
+    /// Where its machine is.
+    pub region: Appended<Option<Region>>,
 }
 
 /// What a node knows of a cluster of several cells.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synapse_engine_context::config::endpoint::EndpointSection;
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_identity::{CellName, NodeId, Region};
 use synapse_shard_control::Report;
 use synapse_shard_map::{Map, ShardSet};
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ const AWAY: u32 = 3;
 
 pub(crate) struct Cells {
     config: EndpointSection,
+    region: Option<Region>,
     directories: BTreeMap<CellName, Directory>,
     /// `None` until a node has reported a second cell.
     pub(crate) map: Option<Arc<Map>>,
@@ -34,9 +35,10 @@ pub(crate) struct Cells {
 }
 
 impl Cells {
-    pub(crate) fn new(config: EndpointSection) -> Self {
+    pub(crate) fn new(config: EndpointSection, region: Option<Region>) -> Self {
         Cells {
             config,
+            region,
             directories: BTreeMap::new(),
             map: None,
             any: CellName::MAIN,
@@ -48,7 +50,7 @@ impl Cells {
     }
 
     pub(crate) fn of(&mut self, cell: CellName) -> &mut Directory {
-        let new = || Directory::new(self.config.clone());
+        let new = || Directory::new(self.config.clone(), self.region.clone());
         self.directories.entry(cell).or_insert_with(new)
     }
 

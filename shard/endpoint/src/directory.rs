@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::{EndpointSection, Quorum, Writes};
-use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_identity::{NodeId, Origin, Region, VersionVector};
 use synapse_shard_control::Report;
 use tokio::time::Instant;
 
@@ -61,6 +61,8 @@ impl Known {
 #[derive(Default)]
 pub(crate) struct Directory {
     pub(crate) config: EndpointSection,
+    /// The endpoint's.
+    region: Option<Region>,
     pub(crate) nodes: BTreeMap<NodeId, Known>,
     /// They outlast a contact: sessions that return to the node have not moved.
     types: BTreeMap<NodeId, (Origin, Arc<NodeTypes>)>,
@@ -77,9 +79,10 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(config: EndpointSection) -> Self {
+    pub(crate) fn new(config: EndpointSection, region: Option<Region>) -> Self {
         Directory {
             config,
+            region,
             ..Directory::default()
         }
     }
@@ -264,7 +267,8 @@ impl Directory {
         self.writer.is_some() || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none())
     }
 
-    /// A reader stays with its node while it can: its reads never go back in time.
+    /// A reader stays with its node while it can: its reads never go back in time. A new one gets one of the nearest nodes,
+    /// and the writer only if that is nearer than all others.
     pub(crate) fn reader(&mut self, seat: &mut Option<Seat>, key: impl FnOnce() -> String) -> Option<&Known> {
         let takes = |known: &Known| known.excluded.is_none() && !self.writes(known);
         if !seat.as_ref().is_some_and(|seat| {
@@ -277,10 +281,13 @@ impl Directory {
                 readers: known.readers(),
                 weight: known.report.weight,
             };
+            let nearness = |known: &Known| Region::nearness(self.region.as_ref(), known.report.region.0.as_ref());
+            let usable = self.nodes.values().filter(|known| takes(known) || self.writes(known));
+            let nearest = usable.map(nearness).max();
             let candidates: Vec<_> = self
                 .nodes
                 .values()
-                .filter(|known| takes(known))
+                .filter(|known| takes(known) && Some(nearness(known)) == nearest)
                 .map(candidate)
                 .collect();
             *seat = choose(self.config.balance, &candidates, self.choices, &key())

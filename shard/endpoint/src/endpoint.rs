@@ -10,7 +10,7 @@ use synapse_engine_audit::Audit;
 use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_context::config::reload::File;
 use synapse_engine_context::error::Error;
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
 use synapse_shard_control::{Node, NodeRequest, Report};
@@ -57,6 +57,8 @@ pub struct Cluster {
     pub file: Option<File>,
     /// Where it records refused logins, commands of the console, and agents' calls.
     pub audit: Audit,
+    /// Where it is. Readers get the nearest nodes.
+    pub region: Option<Region>,
 }
 
 /// An address for applications.
@@ -101,7 +103,7 @@ impl Endpoint {
     #[must_use]
     pub fn new(config: EndpointSection, cluster: Cluster) -> Arc<Self> {
         Arc::new(Endpoint {
-            cells: Mutex::new(Cells::new(config.clone())),
+            cells: Mutex::new(Cells::new(config.clone(), cluster.region.clone())),
             map_version: AtomicU64::new(0),
             changed: watch::Sender::default(),
             clients: Clients::default(),
@@ -156,7 +158,7 @@ impl Endpoint {
                         .unwrap_or(Ok(()))
                 });
                 // Connections that stay would keep the node's state alive, and with it the lock on its journal.
-                *lock(&self.cells) = Cells::new(EndpointSection::clone(&self.config()));
+                *lock(&self.cells) = Cells::new(EndpointSection::clone(&self.config()), None);
                 drop(self);
                 done.send(served).is_ok()
             };

@@ -53,6 +53,9 @@ pub struct EndpointSection {
     pub writes: Writes,
     /// Of the nodes that are fit, one with the highest becomes the writer. One with 0 never does.
     pub priority: u16,
+    /// The writer hands over to a node with a higher priority that has been fit for so long.
+    #[serde(deserialize_with = "some_duration")]
+    pub return_after: Option<Duration>,
     /// What commits wait for.
     pub quorum: Quorum,
     /// How many nodes make a quorum, if more than a majority.
@@ -177,6 +180,7 @@ impl Default for EndpointSection {
             idle_in_transaction_timeout: None,
             query_timeout: None,
             priority: Self::PRIORITY,
+            return_after: None,
             rules: Vec::new(),
             proxy_from: Vec::new(),
             client_ca: None,
@@ -239,6 +243,15 @@ impl EndpointSection {
         let allowed = Duration::from_millis(100)..=Duration::from_secs(30 * 24 * 3600);
         if timeouts.iter().flatten().any(|it| !allowed.contains(it)) {
             return Err("[endpoint] idle-timeout, idle-in-transaction-timeout and query-timeout: expected \"100ms\" to \"30d\"; hint: leave one out to turn it off".to_owned());
+        }
+        if self
+            .return_after
+            .is_some_and(|it| it < self.failover_after || it > *allowed.end())
+        {
+            return Err(
+                "[endpoint] return-after: expected failover-after to \"30d\"; hint: leave it out to keep the writer"
+                    .to_owned(),
+            );
         }
         // A server takes no message of 1 GB.
         if !(Bytes(64 << 10)..=Bytes(768 << 20)).contains(&self.gather_limit) {

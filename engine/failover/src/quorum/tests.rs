@@ -4,6 +4,7 @@ const SETTINGS: Settings = Settings {
     failover_after: Duration::from_secs(1),
     quorum_size: 0,
     priority: 100,
+    return_after: None,
     awaits_applied: false,
     degrade_after: Some(Duration::from_micros(100)),
 };

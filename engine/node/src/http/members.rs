@@ -70,6 +70,23 @@ pub(crate) async fn remove(
     Ok(Json(Removed { removed: nodes }))
 }
 
+/// Goes on without members that are away. They are resynced when they return.
+pub(crate) async fn evict(
+    daemon: Arc<Daemon>,
+    RemoveRequest { nodes, confirm }: RemoveRequest,
+) -> Result<Json<Removed>, Failure> {
+    if nodes.is_empty() {
+        return Err(Failure::refused("no node is named"));
+    } else if !confirm {
+        daemon.membership.evictable(&nodes)?;
+        let names = Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(" and ");
+        let what = format!("the cluster would go on without {names}; an evicted node is copied again when it returns");
+        return Err(Failure::refused(what).hint("add --confirm"));
+    }
+    daemon.membership.evict(&nodes).await?;
+    Ok(Json(Removed { removed: nodes }))
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DrainRequest {

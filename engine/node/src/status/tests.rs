@@ -95,6 +95,7 @@ fn sample() -> Status {
             members: Vec::new(),
             leaving: Vec::new(),
             left: BTreeMap::new(),
+            regions: Vec::new(),
         },
         problems_without_values: Vec::new(),
     }

@@ -32,8 +32,8 @@ BEGIN
         PERFORM synapse.refuse_ddl(
                     format('%s does not answer, and may have rows of %s that would not fit',
                            v_nodes, p_tables[1]::regclass),
-                    format('Bring %s back, or remove it with `synapsectl node remove`. A majority suffices for new '
-                           'tables, and for partitions that take no rows of a default partition.',
+                    format('Bring %s back, or go on without it by `synapsectl node evict`. A majority suffices for '
+                           'new tables, and for partitions that take no rows of a default partition.',
                            v_nodes),
                     '55000');
     END IF;

@@ -58,6 +58,10 @@ impl Daemon {
         tasks.spawn(owner, async move { lease::follow(&*one).await });
         tasks.spawn(owner, async move { handover::give_way(&*two).await });
         tasks.spawn(owner, async move { three.replicate().await });
+        if world.return_after.is_some() && !world.has(Mutant::WriterStays) {
+            let daemon = Rc::clone(&daemon);
+            tasks.spawn(owner, async move { handover::give_back(&*daemon).await });
+        }
         tasks.spawn(owner, super::sequence::reserve_ahead(Rc::clone(&daemon)));
         for peer in daemon.members().origins().filter(|it| *it != daemon.me()) {
             let daemon = Rc::clone(&daemon);

@@ -44,6 +44,10 @@ pub(super) async fn run(world: Rc<World>) {
     running.iter().for_each(|at| repair(&world, *at));
     let has_resumed = resumes(&world).await;
     world.history.borrow_mut().require(Law::WritesResume, has_resumed);
+    if world.return_after.is_some() {
+        let has_returned = returns(&world, running.iter().copied().max()).await && resumes(&world).await;
+        world.history.borrow_mut().require(Law::WriterReturns, has_returned);
+    }
     // The daemons refer to the world.
     all.for_each(|at| Daemon::kill(&world, at));
 }
@@ -55,6 +59,16 @@ async fn resumes(world: &World) -> bool {
     for _ in 0..RESUME_WITHIN.as_millis() / step.as_millis() {
         world.tasks.sleep(step).await;
         if commits() >= wanted {
+            return true;
+        }
+    }
+    false
+}
+
+async fn returns(world: &World, to: Option<usize>) -> bool {
+    for _ in 0..RESUME_WITHIN.as_secs() {
+        world.tasks.sleep(Duration::from_secs(1)).await;
+        if holder(world) == to {
             return true;
         }
     }

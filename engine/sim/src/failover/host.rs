@@ -38,7 +38,8 @@ impl Host for Daemon {
 
     fn settings(&self) -> Settings {
         Settings {
-            priority: 1,
+            priority: self.world.priority_of(self.at),
+            return_after: self.world.return_after,
             failover_after: FAILOVER_AFTER,
             quorum_size: 0,
             awaits_applied: false,

@@ -1,4 +1,4 @@
-use super::{Law, Mutant, run};
+use super::{Law, Mutant, run, run_returning};
 
 const SEEDS: u64 = 400;
 
@@ -11,6 +11,15 @@ fn every_law_holds_through_failovers() {
     }
     assert!(terms > 2 * SEEDS, "only {terms} writers");
     assert!(undone > SEEDS / 4, "only {undone} undos");
+}
+
+#[test]
+fn every_law_holds_while_the_writer_returns() {
+    for seed in 0..SEEDS / 2 {
+        run_returning(seed, None).unwrap_or_else(|law| panic!("seed {seed} breaks: {law}"));
+    }
+    let stays = |seed| run_returning(seed, Some(Mutant::WriterStays)) == Err(Law::WriterReturns);
+    assert!((0..SEEDS).any(stays));
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub(super) const FAILOVER_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct World {
     pub(super) mutant: Option<Mutant>,
+    /// With it, each node has a higher priority than the one before.
+    pub(super) return_after: Option<Duration>,
     pub(super) tasks: Tasks,
     pub(super) rng: RefCell<Rng>,
     /// The cell of `nodes`. If that is not `main`, [`other_cell`](super::other_cell) stands for `main`.
@@ -105,7 +107,7 @@ pub(super) fn founded(origins: impl Iterator<Item = Origin>) -> State {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Rc<World> {
+    pub(super) fn new(seed: u64, mutant: Option<Mutant>, return_after: Option<Duration>) -> Rc<World> {
         let node = |n| Node {
             origin: Origin {
                 node: format!("n{n}").parse().expect("it is a name"),
@@ -127,6 +129,7 @@ impl World {
         };
         Rc::new(World {
             mutant,
+            return_after,
             tasks: Tasks::default(),
             rng: RefCell::new(rng),
             cell,
@@ -136,6 +139,11 @@ impl World {
             drawn: RefCell::default(),
             history: RefCell::default(),
         })
+    }
+
+    pub(super) fn priority_of(&self, at: usize) -> u16 {
+        let rank = self.return_after.map_or(0, |_| at);
+        1 + u16::try_from(rank).expect("there are few nodes")
     }
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {

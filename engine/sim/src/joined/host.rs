@@ -45,6 +45,7 @@ impl Host for Daemon {
     fn settings(&self) -> Settings {
         Settings {
             priority: 1,
+            return_after: None,
             failover_after: FAILOVER_AFTER,
             quorum_size: 0,
             awaits_applied: false,

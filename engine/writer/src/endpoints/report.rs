@@ -57,6 +57,7 @@ pub(super) fn report(host: &FailoverHost, listener: &Listener) -> FromNode {
         proves_order: Appended(agreed.is_some_and(|agreed| agreed.knows_carriers(shared.me))),
         other_locale: Appended(local.membership.other_locale()),
         imports: Appended(local.import.runs()),
+        region: Appended(shared.config.node.region.clone()),
         applied,
         durable,
         prepared: Appended(

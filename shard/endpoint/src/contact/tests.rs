@@ -59,6 +59,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         proves_order: synapse_shard_control::Appended(false),
         other_locale: synapse_shard_control::Appended(None),
         imports: synapse_shard_control::Appended(false),
+        region: synapse_shard_control::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();
@@ -67,10 +68,11 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
 
 /// A node that has answered at two addresses. `failover-after` is five pauses.
 fn two_ways(now: Instant) -> (Directory, [Arc<Contact>; 2]) {
-    let mut directory = Directory::new(EndpointSection {
+    let config = EndpointSection {
         failover_after: 5 * PAUSE,
         ..EndpointSection::default()
-    });
+    };
+    let mut directory = Directory::new(config, None);
     let [first, second] = [(); 2].map(|()| Contact::new(Way::Own(Arc::new(Unused)), false).0);
     for contact in [&first, &second, &first] {
         assert_eq!(hear(&mut directory, contact, now), Some(first.number));
