@@ -18,7 +18,7 @@ INSERT INTO false_alarms VALUES
     ('lock_shard', 'never read variable "v_locked"', 'Its initial value takes the lock.'),
     ('set_conflict_policy', 'name of parameter "table" is reserved keyword%', 'The name is released.');
 
--- Our trigger functions serve any table, so they may name no column. One serves a view.
+-- Our trigger functions serve any table, so they may name no column. One serves a view, and one a table of ours.
 CREATE TABLE any_table ();
 
 DO $$
@@ -32,6 +32,7 @@ BEGIN
       JOIN pg_language l ON l.oid = prolang,
            plpgsql_check_function_tb(p.oid,
                                      CASE WHEN proname = 'fire_event' THEN 'synapse.firing'::regclass
+                                          WHEN proname = 'take_publication' THEN 'synapse.feed_publications'
                                           WHEN prorettype = 'trigger'::regtype THEN 'any_table' ELSE 0 END,
                                      fatal_errors => false) c,
            concat_ws(': ', c.message, c.detail) AS said

@@ -150,6 +150,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can make no restore point of all cells"
 
+      - alert: SynapseFeedLag
+        expr: synapse_feed_lag_seconds > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The consumer of feed {{ $labels.feed }} is more than ten minutes behind"
+
+      - alert: SynapseFeedLost
+        expr: synapse_feed_lost == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Feed {{ $labels.feed }} is lost, and its consumer gets no changes"
+
       - alert: SynapseArchiveLag
         expr: synapse_archive_lag_bytes > 256 * 1024 ^ 2
         for: 10m

@@ -59,6 +59,8 @@ CASES = {
     "SynapseMoveStalled": ("synapse_cell_moving_shards", 0, 64),
     "SynapseRebalancingFailed": ("synapse_rebalancing_failed", 0, 1),
     "SynapseRestorePointFailed": ("synapse_restore_point_failed", 0, 1),
+    "SynapseFeedLag": ("synapse_feed_lag_seconds", 60, 900),
+    "SynapseFeedLost": ("synapse_feed_lost", 0, 1),
     "SynapseArchiveLag": ("synapse_archive_lag_bytes", 32 << 20, 300 << 20),
     "SynapseArchiveSlotRetainsWal": ("synapse_archive_slot_retained_bytes", 9 << 30, 11 << 30),
     "SynapseArchiveGap": ("synapse_archive_gaps", 0, 1),

@@ -2,8 +2,8 @@ use clap::Subcommand;
 
 use crate::exit::Exit;
 use crate::{
-    api, apply, audit, backup, cell, cert, conflict, demo, health, import, link, mcp, node, role, sandbox, schema,
-    shard, status, table, token, upgrade, verify, wait, writer,
+    api, apply, audit, backup, cell, cert, conflict, demo, feed, health, import, link, mcp, node, role, sandbox,
+    schema, shard, status, table, token, upgrade, verify, wait, writer,
 };
 use synapse_bin_console::Output;
 
@@ -42,6 +42,8 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Import(import::Import),
     #[command(subcommand)]
+    Feed(feed::Feed),
+    #[command(subcommand)]
     Role(role::Role),
     #[command(subcommand)]
     Token(token::Token),
@@ -76,6 +78,7 @@ impl Command {
             Command::Writer(command) => command.run(reach, output),
             Command::Upgrade(command) => command.run(reach, output).await,
             Command::Import(command) => command.run(output).await,
+            Command::Feed(command) => command.run(reach, output),
             Command::Role(command) => command.run(output).await,
             Command::Token(command) => command.run(reach, output),
             Command::Audit(command) => command.run(reach, output),

@@ -12,6 +12,7 @@ mod command;
 mod conflict;
 mod demo;
 mod exit;
+mod feed;
 mod follow;
 mod health;
 mod import;

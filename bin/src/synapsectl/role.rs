@@ -63,6 +63,8 @@ pub(crate) enum Kind {
     Readonly,
     /// Read all tables within a time limit, and insert where --allow-insert says
     Agent,
+    /// Read all tables and the change feeds
+    Feed,
 }
 
 #[derive(Args)]
@@ -93,7 +95,10 @@ impl Role {
                     (Kind::Agent, _) => Preset::Agent(allow_insert),
                     (Kind::App, true) => Preset::App,
                     (Kind::Readonly, true) => Preset::Readonly,
-                    (Kind::App | Kind::Readonly, false) => bail!("--allow-insert goes with --preset agent"),
+                    (Kind::Feed, true) => Preset::Feed,
+                    (Kind::App | Kind::Readonly | Kind::Feed, false) => {
+                        bail!("--allow-insert goes with --preset agent")
+                    }
                 };
                 let password = password.read()?;
                 (

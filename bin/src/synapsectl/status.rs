@@ -29,6 +29,8 @@ struct Status {
     schema_changes: Option<String>,
     writer: Option<crate::writer::Status>,
     sharding: Option<synapse_shard_cells::Overview>,
+    #[serde(default)]
+    feeds: Vec<crate::feed::Status>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
     problems: Vec<String>,
@@ -128,6 +130,7 @@ fn text(status: &Status) -> String {
     lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
     lines.extend(status.membership.iter().flat_map(crate::node::Members::region_lines));
     lines.extend(status.writer.iter().map(|it| format!("writer     {it}")));
+    lines.extend(status.feeds.iter().map(|it| format!("feed       {it}")));
     lines.extend(status.sharding.iter().flat_map(crate::cell::lines));
     let (confirmed, retained) = (&slot.confirmed_lsn, bytes(slot.retained_bytes));
     let (journal, limit) = (bytes(status.journal_bytes), bytes(status.journal_limit_bytes));

@@ -9,16 +9,18 @@ const LOSS: &str = include_str!("loss.sh");
 const BANK: &str = include_str!("bank.sh");
 const SECOND: &str = include_str!("second.sh");
 const SOURCE: &str = include_str!("source.sh");
+const FEEDING: &str = include_str!("feeding.sh");
 const S3: &str = include_str!("s3.sh");
 /// Six unoptimised daemons can starve a writer for longer than the default allows.
 const PATIENT: &str = "OPTIONS=(--set endpoint.failover-after=10s)\n";
 const DIRECTORY: &str = "mkdir archive\nSTORE=$HOME/archive\n";
 /// What the stories find in their directory.
-const FILES: [(&str, &str); 5] = [
+const FILES: [(&str, &str); 6] = [
     ("sample.sql", include_str!("sample.sql")),
     ("tickets.py", include_str!("tickets.py")),
     ("orms.py", include_str!("drivers/orms.py")),
     ("clients.js", include_str!("drivers/clients.js")),
+    ("Outbox.java", include_str!("drivers/Outbox.java")),
     ("Jdbc.java", include_str!("drivers/Jdbc.java")),
 ];
 
@@ -138,4 +140,20 @@ fn a_node_whose_types_have_other_oids_is_named_until_it_is_replaced() {
 #[test]
 fn a_region_is_lost_and_evicted_and_gets_the_writer_back() {
     tell(9300, &[include_str!("regions.sh")]);
+}
+
+#[test]
+fn a_feed_brings_a_subscriber_through_a_failover_and_is_lost_before_it_stops_writes() {
+    tell(
+        9500,
+        &[PATIENT, include_str!("shop.sh"), FEEDING, include_str!("feed.sh")],
+    );
+}
+
+#[test]
+fn debezium_gets_each_row_of_an_outbox_through_a_failover_and_a_move() {
+    tell(
+        9700,
+        &[PATIENT, include_str!("tenants.sh"), FEEDING, include_str!("outbox.sh")],
+    );
 }

@@ -11,6 +11,8 @@ use tokio_postgres::Client;
 const NAME_BYTES_MAX: usize = 63;
 const READS: [&str; 3] = ["USAGE ON SCHEMAS", "SELECT ON TABLES", "SELECT ON SEQUENCES"];
 const WRITES: [&str; 2] = ["INSERT, UPDATE, DELETE ON TABLES", "USAGE ON SEQUENCES"];
+/// Consumers look for their slot without naming a schema (`feed.sql`).
+const FEED_PATH: &str = "synapse, pg_catalog, \"$user\", public";
 const FITNESS: &str = "SELECT current_setting('is_superuser')::bool, to_regproc('synapse.preset_grants') IS NOT NULL";
 /// A table, and the sequences of its defaults.
 const INSERTS: &str = "SELECT 'INSERT ON ' || $1::text::regclass UNION SELECT 'USAGE ON SEQUENCE ' || s.oid::regclass \
@@ -26,6 +28,8 @@ pub enum Preset {
     Readonly,
     /// Read rows within a time limit, and insert into these tables.
     Agent(Vec<String>),
+    /// Read rows, and the change feeds.
+    Feed,
 }
 
 /// A role that was made from a preset.
@@ -33,7 +37,7 @@ pub enum Preset {
 pub struct PresetRole {
     /// Its name.
     pub name: String,
-    /// `app`, `readonly` or `agent`.
+    /// `app`, `readonly`, `agent` or `feed`.
     pub preset: String,
     /// Whether it may sign in.
     pub login: bool,
@@ -114,6 +118,10 @@ impl Roles {
         match preset {
             Preset::App => statements.extend(marks("pg_write_all_data", &WRITES)),
             Preset::Readonly => {}
+            Preset::Feed => {
+                statements.extend(marks("pg_read_all_data", &["EXECUTE ON FUNCTIONS"]));
+                statements.push(format!("ALTER ROLE {role} SET search_path = {FEED_PATH}"));
+            }
             Preset::Agent(tables) => {
                 statements.push(format!("COMMENT ON ROLE {role} IS 'SynapseDB preset agent'"));
                 let limits = ["statement_timeout", "idle_in_transaction_session_timeout"];

@@ -7,6 +7,7 @@ SELECT rolname::text, preset, rolcanlogin,
   FROM pg_roles r,
        LATERAL (
            SELECT CASE WHEN bool_or(defaclrole = 'pg_write_all_data'::regrole) THEN 'app'
+                       WHEN bool_or(defaclobjtype = 'f') THEN 'feed'
                        WHEN shobj_description(r.oid, 'pg_authid') = 'SynapseDB preset agent' THEN 'agent'
                        ELSE 'readonly' END
              FROM pg_default_acl, aclexplode(defaclacl)

@@ -26,7 +26,7 @@ pub fn keep_unsent<'a>(shared: &'a Arc<Shared>, after: Lsn, reason: &'a str) -> 
         let mut reader = log.read_after(after.max(log.begin()))?;
         let mut kept = 0;
         while let Some(block) = reader.next_block()? {
-            let block = Arc::new(block.decode()?);
+            let block = Arc::new(synapse_engine_context::feeds::without_messages(block.decode()?));
             let (mut positions, mut changes) = (Vec::new(), Vec::new());
             for at in 0..block.transactions.len() {
                 let next = Next {

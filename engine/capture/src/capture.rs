@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use synapse_engine_change::{ChangeSet, Relation, Transaction};
+use synapse_engine_change::{ChangeSet, OpCode, Relation, Transaction, Value};
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::{NodeKernel, lock};
-use synapse_engine_context::{clock, parts, policy_rows};
+use synapse_engine_context::{clock, feeds, parts, policy_rows};
 use synapse_engine_identity::Stamp;
 use synapse_engine_journal::BlockBuilder;
 use synapse_engine_plan::PolicySet;
@@ -156,6 +156,7 @@ impl Capture {
             Step::Noted => Ok(()),
             Step::Message(message) => {
                 self.heard.requests.hear(&message);
+                feeds::pass_over(&self.shared, message.prefix, message.content);
                 Ok(())
             }
             Step::ChunkStart { .. } => {
@@ -168,17 +169,17 @@ impl Capture {
             }
             Step::Change(Change::Message { prefix, content, .. }) => {
                 self.ours = self.ours || assembler.first().and_then(|first| self.our_message(first)).is_some();
-                self.hear(Streams::COMMITTED, prefix, content).await
+                self.hear(Streams::COMMITTED, 0, prefix, content).await
             }
             Step::ChunkChange {
                 xid,
+                subxid,
                 change: Change::Message { prefix, content, .. },
-                ..
             } => {
                 if assembler.first().and_then(|first| self.our_message(first)).is_some() {
                     self.streams.of(xid.0).ours = true;
                 }
-                self.hear(xid.0, prefix, content).await
+                self.hear(xid.0, subxid.0, prefix, content).await
             }
             // The changes of our applier are already in their origin's log.
             Step::Change(_) if self.ours => {
@@ -189,10 +190,7 @@ impl Capture {
             Step::Change(change) => {
                 let change = sent_again::narrow(&self.shared, assembler.first(), change);
                 self.relations.push(&mut self.open, &change, 0).await?;
-                if self.open.bytes() > IN_MEMORY_MAX {
-                    self.streams.spill(Streams::COMMITTED, &mut self.open)?;
-                }
-                Ok(())
+                self.spill_if_large()
             }
             Step::ChunkChange { xid, subxid, change } => {
                 let change = sent_again::narrow(&self.shared, assembler.first(), change);
@@ -219,11 +217,30 @@ impl Capture {
         }
     }
 
-    async fn hear(&mut self, key: u32, prefix: &str, content: &[u8]) -> Result<(), Error> {
+    async fn hear(&mut self, key: u32, subxid: u32, prefix: &str, content: &[u8]) -> Result<(), Error> {
         if prefix == self.carrier_prefix {
             return self.unpack(key, content).await;
         }
         self.streams.hear(key, prefix);
+        let Some(prefix) = feeds::journalled_prefix(&self.shared, prefix) else {
+            return Ok(());
+        };
+        let values = [Value::Text(prefix.as_bytes()), Value::Binary(content)];
+        if key != Streams::COMMITTED {
+            self.streams
+                .of(key)
+                .open
+                .push(&feeds::MESSAGE, OpCode::Insert, subxid, values)?;
+            return self.streams.spill_if_large(key);
+        }
+        self.open.push(&feeds::MESSAGE, OpCode::Insert, subxid, values)?;
+        self.spill_if_large()
+    }
+
+    fn spill_if_large(&mut self) -> Result<(), Error> {
+        if self.open.bytes() > IN_MEMORY_MAX {
+            self.streams.spill(Streams::COMMITTED, &mut self.open)?;
+        }
         Ok(())
     }
 
@@ -361,7 +378,8 @@ impl Capture {
         self.count(set.len());
         let transaction = transaction(&self.shared, committed, term, &stamped.stamp);
         if !journalled {
-            self.durable_first |= stamped.durable_first;
+            // Whether messages alone make a transaction depends on the feeds, and not only on the stream.
+            self.durable_first |= stamped.durable_first || set.parts().0.iter().all(|it| feeds::is_message(it));
             self.builder.push(&transaction, &set, 0..set.len())?;
         }
         let set = if transaction.resends() { ChangeSet::new() } else { set };

@@ -1,14 +1,17 @@
 //! Forgets what every node has applied, in the registers and in the journals of all origins.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::error::Error;
+use synapse_engine_context::feeds;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::stream::lock;
-use synapse_engine_identity::VersionVector;
+use synapse_engine_identity::{Origin, VersionVector};
+use synapse_engine_journal::Log;
 use synapse_engine_replication::{JournalBytes, Overdraft, Report};
 use synapse_wal_retry::Schedule;
 use synapse_wal_types::Lsn;
@@ -38,6 +41,7 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
             }
             // The syncer makes the kernel's new state durable. What that allows to be removed is removed in a later round.
             shared.logs.wake_syncer();
+            let floors = feeds_to_keep(&shared, &prunable);
             for (origin, log, lsn) in prunable {
                 // Peers pass over a void commit before this node has taken it back.
                 let standing = if origin == shared.me {
@@ -45,7 +49,10 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
                 } else {
                     Lsn::MAX
                 };
-                let lsn = lsn.min(log.durable()).min(standing);
+                let lsn = lsn
+                    .min(log.durable())
+                    .min(standing)
+                    .min(feeds::floor_of(&floors, origin));
                 let pruned = tokio::task::spawn_blocking(move || log.prune_below(lsn));
                 let bytes = pruned.await.expect("pruning a log does not panic")?;
                 if bytes > 0 {
@@ -58,6 +65,35 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
         }
         Ok(())
     })
+}
+
+/// The law **a feed never stops writes**. When the journal is three quarters full, it gives up the feed that keeps the most, if that is an
+/// eighth of it.
+fn feeds_to_keep(shared: &Shared, prunable: &[(Origin, Arc<Log>, Lsn)]) -> BTreeMap<String, VersionVector> {
+    let (mut floors, journal) = (feeds::floors(shared), &shared.logs.journal);
+    let is_tight = journal.bytes() >= journal.limit_bytes() / 4 * 3 || journal.space().is_full();
+    let limit = journal.limit_bytes().min(journal.bytes()) / 8;
+    let kept_by = |floor: &VersionVector| -> u64 {
+        let kept = |(origin, log, lsn): &(Origin, Arc<Log>, Lsn)| {
+            log.bytes_below(*lsn)
+                .saturating_sub(log.bytes_below(floor.get(*origin)))
+        };
+        prunable.iter().map(kept).sum()
+    };
+    let kept = floors
+        .iter()
+        .filter(|_| is_tight)
+        .map(|(feed, floor)| (kept_by(floor), feed.clone()));
+    if let Some((bytes, feed)) = kept.max().filter(|(bytes, _)| *bytes > limit) {
+        tracing::warn!(
+            feed,
+            bytes,
+            "the journal is near its limit, and no longer keeps the changes of a feed"
+        );
+        floors.remove(&feed);
+        shared.logs.given_up_feeds.send_modify(|all| all.extend([feed]));
+    }
+    floors
 }
 
 /// Lets capture go on over the journal's limit, if waiting cannot bring room.

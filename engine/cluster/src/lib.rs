@@ -16,6 +16,7 @@
 //! *Where to start.* [`Command`], then [`State::apply`].
 
 mod command;
+pub mod feeds;
 mod lease;
 pub mod reconfiguration;
 mod refusal;

@@ -15,6 +15,7 @@
 //! *Where to start.* [`shared::Shared`].
 
 pub mod error;
+pub mod feeds;
 
 pub mod config;
 pub mod state;

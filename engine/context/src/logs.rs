@@ -1,5 +1,6 @@
 //! The journal, and the positions and notices that change with it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -38,6 +39,10 @@ pub struct Logs {
     pub ceiling_bytes: AtomicU64,
     /// Whether [`Logs::note_blocked_applier`] was called since the last round of pruning.
     pub blocks_applier: AtomicBool,
+    /// The feeds that this journal no longer waits for, until the other members know that they are lost.
+    pub given_up_feeds: watch::Sender<BTreeSet<String>>,
+    /// Whether an application has written a message that no feed can have.
+    pub has_loose_message: AtomicBool,
     me: Origin,
 }
 
@@ -57,6 +62,8 @@ impl Logs {
             pruning: tokio::sync::Mutex::default(),
             ceiling_bytes: AtomicU64::new(0),
             blocks_applier: AtomicBool::new(false),
+            given_up_feeds: watch::Sender::default(),
+            has_loose_message: AtomicBool::new(false),
             journal,
             me,
         })

@@ -211,8 +211,8 @@ impl Shared {
         })
     }
 
-    fn emptied(&self, mut block: Block) -> Block {
-        let state = self.state();
+    fn emptied(&self, block: Block) -> Block {
+        let (state, mut block) = (self.state(), crate::feeds::without_messages(block));
         for txn in &mut block.transactions {
             if state.voided.iter().any(|void| void.contains(block.origin, txn)) {
                 txn.changes.end = txn.changes.start;

@@ -48,6 +48,9 @@ pub struct State {
     /// The void commits that the journal may still hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voided: Vec<Voided>,
+    /// Whether the cluster has change feeds. The journal has to know that before the metadata log is open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_feeds: bool,
 }
 
 /// The steps by which a node becomes a member. Each is durable, and after a crash the node goes on from the last one.
@@ -177,6 +180,7 @@ impl State {
             join: Join::new(),
             term: None,
             voided: Vec::new(),
+            has_feeds: false,
         };
         state.save(dir).map_err(Error::file("write node.json in", dir))?;
         Ok(state)

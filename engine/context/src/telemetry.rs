@@ -103,6 +103,12 @@ pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
 pub const RESTORE_POINT_FAILED: &str = "synapse_restore_point_failed";
 /// For how long the oldest prepared branch of this writer has been open.
 pub const OPEN_PART_SECONDS: &str = "synapse_open_part_seconds";
+/// The age of the oldest change that a feed's consumer has not confirmed.
+pub const FEED_LAG_SECONDS: &str = "synapse_feed_lag_seconds";
+/// Whether a consumer reads a feed.
+pub const FEED_ACTIVE: &str = "synapse_feed_active";
+/// Whether a feed is lost.
+pub const FEED_LOST: &str = "synapse_feed_lost";
 /// Whether the last scheduled comparison has found a difference.
 pub const ROWS_DIFFER: &str = "synapse_rows_differ";
 /// Whether the last scheduled check of a kind has not passed.

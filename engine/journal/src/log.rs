@@ -237,6 +237,14 @@ impl Log {
         sealed.sum::<u64>() + writer.current.as_ref().map_or(0, |_| writer.offset)
     }
 
+    /// The bytes of the segments that hold nothing after `lsn`, but for the last one.
+    #[must_use]
+    pub fn bytes_below(&self, lsn: Lsn) -> u64 {
+        let list = self.segments.lock();
+        let spent = list.windows(2).take_while(|pair| pair[1].after <= lsn);
+        spent.map(|pair| pair[0].visible()).sum()
+    }
+
     /// A reader of everything after `lsn`. It also returns what is appended later.
     ///
     /// # Errors

@@ -471,6 +471,7 @@ impl Addressee for Membership {
                 Some(Question::Audit(question)) => self.respondents.respond(Subject::Audit, from, question).await,
                 Some(Question::Schema(question)) => self.respondents.respond(Subject::Schema, from, question).await,
                 Some(Question::Api(question)) => self.respondents.respond(Subject::Api, from, question).await,
+                Some(Question::Feed(question)) => self.respondents.respond(Subject::Feed, from, question).await,
                 Some(Question::Computing(reading)) => self.answer_computing(reading).await,
                 Some(Question::Past(cell)) => self.answer_past(cell),
                 Some(Question::TypeOids(digest)) => oids::answer(&self, digest).await,

@@ -33,6 +33,8 @@ pub(crate) enum Question {
     Api(Vec<u8>),
     /// Which OIDs do the node's types have, unless their digest is this one? It is answered with [`Reply::Log`].
     TypeOids(Option<[u8; 32]>),
+    /// A question about the change feeds, from a member of any cell. It is answered with [`Reply::Log`].
+    Feed(Vec<u8>),
 }
 
 /// Whether the server is asked for an answer.

@@ -26,6 +26,8 @@ pub enum Subject {
     Schema,
     /// The status and the API of a node, in any cell.
     Api,
+    /// The change feeds, in any cell.
+    Feed,
 }
 
 /// All requests about one subject. Each variant names the type of its response.
@@ -108,6 +110,7 @@ impl Membership {
             Subject::Audit => Question::Audit(bytes),
             Subject::Schema => Question::Schema(bytes),
             Subject::Api => Question::Api(bytes),
+            Subject::Feed => Question::Feed(bytes),
         };
         match self.ask(to, &question, patience).await? {
             Reply::Log(response) => Ok(Response(response, PhantomData)),
@@ -135,7 +138,7 @@ impl<R: Request> Response<R> {
 impl Subject {
     fn encode(self, value: &impl Serialize) -> Vec<u8> {
         match self {
-            Subject::Writer | Subject::Shards | Subject::Schema => {
+            Subject::Writer | Subject::Shards | Subject::Schema | Subject::Feed => {
                 postcard::to_stdvec(value).expect("plain data always encodes")
             }
             Subject::Audit | Subject::Api => serde_json::to_vec(value).expect("plain data always encodes"),
@@ -144,7 +147,7 @@ impl Subject {
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Malformed> {
         match self {
-            Subject::Writer | Subject::Shards | Subject::Schema => {
+            Subject::Writer | Subject::Shards | Subject::Schema | Subject::Feed => {
                 postcard::from_bytes(bytes).map_err(|error| Malformed(error.into()))
             }
             Subject::Audit | Subject::Api => serde_json::from_slice(bytes).map_err(|error| Malformed(error.into())),
@@ -160,6 +163,7 @@ pub(crate) struct Respondents {
     audit: Slot,
     schema: Slot,
     api: Slot,
+    feed: Slot,
     pub(crate) vacancies: OnceLock<Weak<dyn Vacancies>>,
 }
 
@@ -180,6 +184,7 @@ impl Respondents {
             Subject::Audit => &self.audit,
             Subject::Schema => &self.schema,
             Subject::Api => &self.api,
+            Subject::Feed => &self.feed,
         }
     }
 }

@@ -95,6 +95,8 @@ pub fn vacate(
             name: setting(cell),
             value: Some(digest(token.secret()).0),
         });
+        let why = format!("cell {cell} was restored from its archive");
+        commands.extend(synapse_engine_cluster::feeds::Holds::of(&state).lose_all(why));
         // `main` is never without a member. Its last one goes when the restored node comes.
         let removed = lost.iter().skip(usize::from(cell.is_main()));
         commands.extend(removed.map(|it| Command::Member(MemberChange::Remove(*it))));

@@ -9,6 +9,7 @@ use synapse_engine_capture::Heard;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::messages::Answers;
 use synapse_engine_context::shared::Shared;
+use synapse_engine_feed::Feeds;
 use synapse_engine_membership::Membership;
 use synapse_engine_policies::sequences::Sequences;
 use synapse_engine_transport::Keys;
@@ -34,6 +35,7 @@ pub(crate) struct Daemon {
     pub(crate) schema: Arc<synapse_engine_schema::Changes>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) moves: Arc<Moves>,
+    pub(crate) feeds: Arc<Feeds>,
     pub(crate) auditor: Arc<Auditor>,
     /// It answers for as long as it is kept.
     _new_cells: Arc<NewCells>,
@@ -75,13 +77,15 @@ impl Daemon {
             .endpoint
             .clone()
             .filter(|it| it.listen.or(it.read_listen).is_some());
+        let applying = Arc::new(Applying::new(Arc::clone(&shared)));
         let daemon = Arc::new(Daemon {
+            feeds: Feeds::new(Arc::clone(&applying), Arc::clone(&membership), Arc::clone(&writer)),
             endpoint: listens.map(|config| Endpoint::new(config, cluster)),
             moves: Moves::new(Arc::clone(&shared), Arc::clone(&membership), Arc::clone(&writer)),
             auditor: Auditor::new(audit, Arc::clone(&shared), Arc::clone(&membership)),
             _new_cells: NewCells::new(Arc::clone(&shared), Arc::clone(&membership)),
             writer,
-            applying: Arc::new(Applying::new(Arc::clone(&shared))),
+            applying,
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),
             schema: Arc::new(synapse_engine_schema::Changes::new(
                 Arc::clone(&shared),

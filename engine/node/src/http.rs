@@ -7,6 +7,7 @@ mod certificates;
 mod check;
 mod conflicts;
 mod failure;
+mod feeds;
 mod host;
 mod join;
 mod links;
@@ -91,6 +92,7 @@ fn routes() -> Vec<Route> {
         changes_of_the_data(),
         of_backups(),
         of_the_writer(),
+        of_feeds(),
         of_shards(),
         of_access(),
     ];
@@ -137,6 +139,14 @@ fn of_the_writer() -> Vec<Route> {
     vec![
         get("/v1/writer", "The current writer, and the candidates", writer::show),
         change("/v1/writer/move", "Makes another node the writer", writer::move_to),
+    ]
+}
+
+fn of_feeds() -> Vec<Route> {
+    vec![
+        get("/v1/feeds", "The change feeds, with their lag", feeds::list),
+        change("/v1/feeds/create", "Creates a change feed", feeds::create),
+        change("/v1/feeds/drop", "Drops a change feed", feeds::drop),
     ]
 }
 

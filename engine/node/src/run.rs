@@ -216,6 +216,7 @@ async fn live(
         tokio::spawn(Arc::clone(membership).run()),
         tokio::spawn(Arc::clone(&daemon.schema).run()),
         tokio::spawn(Arc::clone(&daemon.moves).run()),
+        tokio::spawn(Arc::clone(&daemon.feeds).run()),
         tokio::spawn(crate::invited::run(Arc::clone(daemon))),
         tokio::spawn(removed::run(Arc::clone(daemon))),
         tokio::spawn(members_table::run(Arc::clone(daemon))),

@@ -65,6 +65,8 @@ pub(crate) struct Status {
     pub(crate) endpoint: Option<EndpointStatus>,
     /// The cells with their shards and moves; null in a cluster that has never had a second one.
     pub(crate) sharding: Option<synapse_shard_cells::Overview>,
+    /// The change feeds, as this node has last heard of them.
+    pub(crate) feeds: Vec<synapse_engine_feed::Feed>,
     /// Rows of `synapse.displaced`.
     pub(crate) displaced: u64,
     /// Where the server's WAL is archived, and how far; null when the daemon archives nothing.
@@ -210,7 +212,6 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     let phase = shared.server.phase();
     let orphans = orphans(&applying.orphans);
     let warnings = warnings(daemon, slot, &peers, &orphans, expires);
-    let endpoint = daemon.endpoint.as_ref().map(|endpoint| endpoint.status());
     Status {
         node: shared.me.node,
         cluster: shared.config.cluster.name.to_string(),
@@ -239,8 +240,9 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         },
         schema_changes: *shared.schema.mode.borrow(),
         writer: daemon.writer.status(),
-        endpoint,
+        endpoint: daemon.endpoint.as_ref().map(|endpoint| endpoint.status()),
         sharding: daemon.moves.overview(),
+        feeds: daemon.feeds.status(),
         displaced: displaced as u64,
         archive: archive::archived(daemon),
         certificates: Certificates::of(expiry, now),
@@ -281,6 +283,7 @@ fn warnings(
     warnings.extend(daemon.membership.unlike().warnings);
     warnings.extend(differing_oids(&daemon.membership, OidKind::Declared));
     warnings.extend(daemon.moves.warning());
+    warnings.extend(daemon.feeds.warnings());
     warnings.extend(daemon.moves.point_failure());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);

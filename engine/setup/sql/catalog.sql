@@ -7,7 +7,8 @@ WITH RECURSIVE rel AS (
        AND (n.nspname NOT IN ('synapse', 'information_schema') AND n.nspname !~ '^pg_'
             OR n.nspname = 'synapse'
                AND c.relname IN ('policies', 'schema_versions', 'placement', 'balance', 'cells',
-                                 'commits', 'past_commits', 'parts', 'spares', 'displaced', 'rivals'))
+                                 'commits', 'past_commits', 'parts', 'spares', 'displaced', 'rivals',
+                                 'feeds', 'feed_rounds', 'feed_publications'))
        AND ($1::text[] IS NULL OR c.relname = ANY ($1::name[]))
 ),
 base(domain, oid, constrained) AS (

@@ -93,6 +93,8 @@ pub const COMMITS: &str = "commits";
 pub const SPARES: &str = "spares";
 /// The replicated tables in it that are empty without a second cell.
 pub const OF_CELLS: [&str; 7] = [PLACEMENT, COMMITS, "past_commits", "parts", "cells", "balance", SPARES];
+/// Those that are empty without a change feed.
+pub const OF_FEEDS: [&str; 3] = ["feeds", "feed_rounds", "feed_publications"];
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].
@@ -103,3 +105,9 @@ pub const RIVALS: &str = "rivals";
 pub const PUBLICATION: &str = "synapse";
 /// The SQL expression for the version of a table's definition. `rel` is the table's row of `pg_class`.
 pub const TABLE_VERSION: &str = sql::VERSION;
+
+/// Whether a table of [`SCHEMA`] is one of [`OF_CELLS`] or [`OF_FEEDS`]. They are replicated and undone as any table is.
+#[must_use]
+pub fn is_protocol_table(name: &str) -> bool {
+    OF_CELLS.contains(&name) || OF_FEEDS.contains(&name)
+}

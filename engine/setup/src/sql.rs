@@ -98,6 +98,8 @@ const SHARDS: [&str; 36] = [
     include_str!("../sql/shard/order.sql"),
     include_str!("../sql/shard/locks.sql"),
 ];
+/// The change feed.
+const FEED: &str = include_str!("../sql/feed.sql");
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
 /// A further part of [`FACTS`].
@@ -183,7 +185,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.spell_shard, synapse.followed_key, synapse.key_type_of, synapse.renew_guards, synapse.is_shared_by_cells, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings, \
-    synapse.all_oids, synapse.take_oids, synapse.is_importing";
+    synapse.all_oids, synapse.take_oids, synapse.is_importing, \
+    synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -221,6 +224,7 @@ pub(crate) fn objects() -> String {
         UNLOGGED,
         CODE,
         LOCKS,
+        FEED,
         EVENT,
         DROP,
         RENAME,

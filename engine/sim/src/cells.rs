@@ -1,7 +1,7 @@
 //! Runs all that two or three cells do together, at once, while nodes and endpoints fail.
 //!
 //! The code is the daemon's for moves and loans of ids (`shard/map`), for commits in several cells, restores and deadlocks (`shard/twophase`),
-//! and for the snapshots of reads. Clients write sharded and reference rows, and change the schema.
+//! for the order of the change feed (`shard/feed`), and for the snapshots of reads. Clients write sharded and reference rows, and change the schema.
 //!
 //! A server is a model of locks and prepared transactions. A cell is a model of what the other worlds prove: a log whose end may
 //! become void, a former writer that does not know it, peers that lag and take writes on their own port, and members that are
@@ -22,6 +22,7 @@ mod database;
 mod departures;
 mod failover;
 mod faults;
+mod feed;
 mod ids;
 mod laws;
 mod loans;

@@ -8,7 +8,7 @@ mod tunnels;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::shared::UNPOISONED;
@@ -28,6 +28,15 @@ use crate::host::FailoverHost;
 const SIGNALS_MAX: usize = 256;
 const NO_GATE: &str = "the node takes no clients at the moment";
 
+/// Answers the commands of replication connections.
+pub trait FeedServer: Send + Sync {
+    /// Takes what an endpoint would send to the server, and a connection to that. The future runs until either ends.
+    ///
+    /// # Errors
+    /// When this node is not the writer of `main`.
+    fn serve(&self, client: Box<dyn Duplex>, server: Box<dyn Duplex>) -> Result<BoxFuture<'static, ()>, String>;
+}
+
 /// This node, as endpoints reach it: through a tunnel, or within this process.
 #[derive(Debug)]
 pub struct Endpoints {
@@ -36,6 +45,7 @@ pub struct Endpoints {
     signals: broadcast::Sender<Signal>,
     runtime: tokio::runtime::Handle,
     tunnels: TunnelThread,
+    feeds: OnceLock<Weak<dyn FeedServer>>,
     /// Each is dropped when the control connection with that number ends.
     connected: Mutex<HashMap<u64, watch::Sender<()>>>,
 }
@@ -48,8 +58,14 @@ impl Endpoints {
             signals: broadcast::Sender::new(SIGNALS_MAX),
             runtime: tokio::runtime::Handle::current(),
             tunnels: TunnelThread::default(),
+            feeds: OnceLock::new(),
             connected: Mutex::default(),
         }
+    }
+
+    /// Registers, once, what answers replication connections.
+    pub fn feeds_served_by(&self, server: Weak<dyn FeedServer>) {
+        self.feeds.get_or_init(|| server);
     }
 
     /// Serves a tunnel of an endpoint until it ends.
@@ -65,7 +81,7 @@ impl Endpoints {
             let is_single = shared.config.endpoint.as_ref().is_none_or(|it| it.threads.get() == 1);
             let runtime = match opening {
                 Opening::Session { .. } if is_single => self.tunnels.runtime(&shared.shutdown),
-                Opening::Session { .. } | Opening::Control(_) | Opening::Cancel => &self.runtime,
+                Opening::Session { .. } | Opening::Control(_) | Opening::Cancel | Opening::Feed { .. } => &self.runtime,
             };
             runtime.spawn(async move {
                 tokio::select! {
@@ -82,7 +98,7 @@ impl Endpoints {
         self.connected.lock().expect(UNPOISONED)
     }
 
-    async fn open(&self, tunnel: Tunnel, opening: Opening) -> io::Result<()> {
+    async fn open(self: &Arc<Self>, tunnel: Tunnel, opening: Opening) -> io::Result<()> {
         let mut tunnel: Box<dyn Duplex> = Box::new(tunnel.into_this_runtime()?);
         match opening {
             Opening::Control(number) => {
@@ -91,29 +107,33 @@ impl Endpoints {
                 self.connected().remove(&number);
                 ended
             }
-            Opening::Cancel => timeout(DISK_TIMEOUT, self.pass(tunnel, None)).await?,
-            Opening::Session { control, gate: id } => {
+            Opening::Cancel => timeout(DISK_TIMEOUT, pass(tunnel, self.enter(None))).await?,
+            Opening::Session { control, gate: id } | Opening::Feed { control, gate: id } => {
                 let control = self.connected().get(&control).map(watch::Sender::subscribe);
                 let (Some(mut control), Some(gate)) = (control, self.host.local.gates.with_id(id)) else {
                     return send(&mut tunnel, &Err::<(), _>(NO_GATE)).await;
                 };
+                let server = match matches!(opening, Opening::Feed { .. }) {
+                    true => Arc::clone(self).feed(id),
+                    false => self.enter(Some(id)),
+                };
                 tokio::select! {
-                    passed = self.pass(tunnel, Some(id)) => passed,
+                    passed = pass(tunnel, server) => passed,
                     _ = control.changed() => Ok(()),
                     () = gate.until_shut() => Ok(()),
                 }
             }
         }
     }
+}
 
-    async fn pass(&self, mut tunnel: Box<dyn Duplex>, gate: Option<u64>) -> io::Result<()> {
-        let server = self.enter(gate).await;
-        let outcome = server.as_ref().map(drop).map_err(String::clone);
-        send(&mut tunnel, &outcome).await?;
-        copy_bidirectional(&mut tunnel, &mut server.map_err(io::Error::other)?)
-            .await
-            .map(drop)
-    }
+async fn pass(mut tunnel: Box<dyn Duplex>, server: BoxFuture<'_, Result<Box<dyn Duplex>, String>>) -> io::Result<()> {
+    let server = server.await;
+    let outcome = server.as_ref().map(drop).map_err(String::clone);
+    send(&mut tunnel, &outcome).await?;
+    copy_bidirectional(&mut tunnel, &mut server.map_err(io::Error::other)?)
+        .await
+        .map(drop)
 }
 
 impl Node for Endpoints {
@@ -123,6 +143,20 @@ impl Node for Endpoints {
             .clone()
             .spawn(async move { self.converse(Box::new(far)).await });
         Box::new(near)
+    }
+
+    fn feed(self: Arc<Self>, gate: u64) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> {
+        // It is served on the daemon's threads, so that it does not hold up the endpoint's clients.
+        let entered = self.runtime.clone().spawn(async move {
+            let ((near, far), feeds) = (duplex(256 << 10), self.feeds.get().and_then(Weak::upgrade));
+            tokio::spawn(
+                feeds
+                    .ok_or(NO_GATE)?
+                    .serve(Box::new(far), self.enter(Some(gate)).await?)?,
+            );
+            Ok(Box::new(near) as _)
+        });
+        Box::pin(async move { entered.await.map_err(|error| error.to_string())? })
     }
 
     fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>> {

@@ -54,7 +54,7 @@ impl Positions {
     }
 
     /// `None` while capture starts again.
-    fn known_applied(&self) -> Option<VersionVector> {
+    pub(crate) fn known_applied(&self) -> Option<VersionVector> {
         self.local.shared.stream.kernel().map(|kernel| lock(&kernel).applied())
     }
 

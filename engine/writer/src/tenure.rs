@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_identity::{Origin, VersionVector};
 use synapse_shard_control::Gate;
 use synapse_wal_retry::poll;
-use synapse_wal_types::Xid;
+use synapse_wal_types::{Lsn, Xid};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -85,6 +86,19 @@ impl Tenure {
             return Ok(());
         }
         Err(Error::NoQuorumCommit(shared.me.node))
+    }
+
+    /// How far the commits of the members stand, with all that a quorum has acknowledged.
+    ///
+    /// # Errors
+    /// When the lease has lapsed, so that a successor may have more.
+    pub fn standing(&self) -> Result<VersionVector, Error> {
+        let (positions, me) = (&self.host.positions, self.host.local.shared.me);
+        let held = *positions.held.borrow();
+        let applied = positions.known_applied().ok_or(Error::CaptureRestarts)?;
+        let standing = |(origin, lsn): (Origin, Lsn)| (origin, if origin == me { lsn.min(held) } else { lsn });
+        let standing = positions.without_past(applied.iter().map(standing));
+        self.gate.is_held().then_some(standing).ok_or_else(|| self.over())
     }
 
     /// Commits the session's transaction, which has written. Returns when no failover can make it void.

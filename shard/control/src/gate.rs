@@ -25,6 +25,9 @@ pub trait Node: Send + Sync {
     /// Opens a control connection.
     fn control(self: Arc<Self>) -> Box<dyn Duplex>;
 
+    /// As [`Opening::Feed`](crate::Opening::Feed).
+    fn feed(self: Arc<Self>, gate: u64) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>>;
+
     /// Connects to the server through a gate, or without one for a cancel request.
     fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>>;
 }

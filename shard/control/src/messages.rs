@@ -10,7 +10,7 @@ use synapse_wal_types::Lsn;
 
 use crate::Appended;
 
-/// The first message of a tunnel. The node answers the last two with a `Result<(), String>`, and then passes bytes on.
+/// The first message of a tunnel. The node answers all but the first with a `Result<(), String>`, and then passes bytes on.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Opening {
     /// A control connection, with a random number.
@@ -24,6 +24,13 @@ pub enum Opening {
     },
     /// A connection to the server for a cancel request.
     Cancel,
+    /// Like [`Opening::Session`], but the writer of `main` answers the commands of replication. Version 0.2.0 closes the tunnel.
+    Feed {
+        /// The number of the control connection.
+        control: u64,
+        /// [`GateState::id`].
+        gate: u64,
+    },
 }
 
 /// What a node sends on a control connection. The endpoint sends numbered questions.

@@ -118,12 +118,17 @@ impl Contact {
             Way::Tunnel(keys, address) => {
                 let control = self.number;
                 let opening = gate.map_or(Opening::Cancel, |gate| Opening::Session { control, gate });
-                let mut tunnel = dial(keys, address, opening).await?;
-                receive::<Result<(), String>>(&mut tunnel)
-                    .await?
-                    .map_err(io::Error::other)?;
-                Ok(tunnel)
+                pass(keys, address, opening).await
             }
+        }
+    }
+
+    /// The same for a replication connection.
+    pub(crate) async fn feed(&self, gate: u64) -> io::Result<Box<dyn Duplex>> {
+        let control = self.number;
+        match &self.way {
+            Way::Own(node) => Arc::clone(node).feed(gate).await.map_err(io::Error::other),
+            Way::Tunnel(keys, address) => pass(keys, address, Opening::Feed { control, gate }).await,
         }
     }
 
@@ -237,6 +242,14 @@ async fn dial(keys: &Arc<Keys>, address: &str, opening: Opening) -> io::Result<B
     let mut stream = Tunnel::dial(keys, address).await.map_err(io::Error::other)?.stream;
     send(&mut stream, &opening).await?;
     Ok(Box::new(stream))
+}
+
+async fn pass(keys: &Arc<Keys>, address: &str, opening: Opening) -> io::Result<Box<dyn Duplex>> {
+    let mut tunnel = dial(keys, address, opening).await?;
+    receive::<Result<(), String>>(&mut tunnel)
+        .await?
+        .map_err(io::Error::other)?;
+    Ok(tunnel)
 }
 
 /// Stays in contact with the configured addresses, and with the members that none of them leads to.

@@ -44,6 +44,7 @@ enum Admitted {
     /// The endpoint has answered it by itself, and it has left.
     Console,
     Cluster(Arc<User>),
+    /// To another database, or to a change feed.
     OtherDatabase(Option<Key>),
 }
 
@@ -225,6 +226,7 @@ impl Login<'_> {
         };
         // The server knows who may use its other databases.
         let is_other = !is_console && startup.database != *database;
+        startup.require_feed_of(database)?;
         let role = role.map(|role| Role {
             may_connect: role.may_connect || is_other,
             ..role
@@ -239,7 +241,7 @@ impl Login<'_> {
         }
         self.say(FromServer::Authentication, &[&[0; 4]]).await?;
         let client = self.attempt(startup);
-        match (is_other, is_console, records) {
+        match (is_other || startup.replicates, is_console, records) {
             (true, ..) => return Ok(Admitted::OtherDatabase(key)),
             (false, true, _) => {
                 console::run(endpoint, &mut self.arrival.socket, (who, &role), client, database).await?

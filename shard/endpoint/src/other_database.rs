@@ -1,4 +1,4 @@
-//! The server's other databases, like `postgres` for tools. A client gets a connection of its own to the writer's server.
+//! The server's other databases, like `postgres` for tools, and replication connections. A client gets a connection of its own to the writer's server.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -52,7 +52,7 @@ pub(crate) async fn run(
         server: server.pid(),
         pinned: true,
     });
-    write_all(socket, &greeting(&node, &server, client, &startup.database)).await?;
+    write_all(socket, &greeting(&node, &server, client, &startup)).await?;
     let request = server.cancel_request();
     client.attach().await;
     let has_moved = |cells: &mut Cells| {
@@ -80,10 +80,17 @@ async fn open(
     if client.who.port == Access::Read {
         opening = read_only(opening);
     }
-    Server::sign_in(node.contact.enter(Some(node.gate.id)).await?, opening, key).await
+    let socket = match startup.replicates {
+        false => node.contact.enter(Some(node.gate.id)).await?,
+        true => node.contact.feed(node.gate.id).await.map_err(|error| {
+            let what = format!("{} serves no change feed at the moment: {error}", node.origin.node);
+            Problem::new("57P03", what).hint("Try again. If that node runs an earlier version, upgrade it.")
+        })?,
+    };
+    Server::sign_in(socket, opening, key).await
 }
 
-fn greeting(node: &NodePools, server: &Server, client: &Client, database: &str) -> Vec<u8> {
+fn greeting(node: &NodePools, server: &Server, client: &Client, startup: &Startup) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in server.backend.reported.iter() {
         put(
@@ -93,13 +100,15 @@ fn greeting(node: &NodePools, server: &Server, client: &Client, database: &str) 
         );
     }
     client.put_key(&mut out);
-    let node = node.origin.node;
+    let (node, database) = (node.origin.node, &startup.database);
     let notice = Problem::new(
         "00000",
         format!("database \"{database}\" is that of {node}, and this cluster does not replicate it"),
     )
     .detail("Changes of roles stay on that node too. After a change of the writer you reach another server.");
-    put(&mut out, FromServer::Notice, &[&notice.body("NOTICE")]);
+    if !startup.replicates {
+        put(&mut out, FromServer::Notice, &[&notice.body("NOTICE")]);
+    }
     put(&mut out, FromServer::ReadyForQuery, &[b"I"]);
     out
 }

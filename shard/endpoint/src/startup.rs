@@ -50,6 +50,8 @@ pub(crate) struct Startup {
     pub(crate) pooling: Option<Pooling>,
     /// The cell that gets all its statements, without a route.
     pub(crate) cell: Option<CellName>,
+    /// Whether it wants a change feed.
+    pub(crate) replicates: bool,
     pub(crate) settings: Settings,
     /// What only a startup message can say. The client shares server connections only with those that have the same.
     pub(crate) at_start: Settings,
@@ -100,6 +102,17 @@ pub(crate) async fn arrive(
 }
 
 impl Startup {
+    /// A replication connection is for the cluster's database, and for all its cells.
+    pub(crate) fn require_feed_of(&self, database: &str) -> Result<(), Problem> {
+        if self.replicates && (self.database != database || self.cell.is_some_and(|it| !it.is_main())) {
+            let what = format!("only the whole database \"{database}\" has change feeds");
+            return Err(
+                Problem::new("0A000", what).hint("Name that database and no cell, or connect to a server directly.")
+            );
+        }
+        Ok(())
+    }
+
     fn parse(version: u32, mut body: &[u8]) -> Result<Self, Problem> {
         if version >> 16 != 3 {
             return Err(Problem::new(
@@ -122,13 +135,16 @@ impl Startup {
             }
         }
         startup.take_options(options)?;
-        if !matches!(
-            startup.settings.take("replication").as_deref(),
-            None | Some(b"false" | b"off" | b"no" | b"0")
-        ) {
-            return Err(Problem::new("0A000", "the endpoint takes no replication connections")
-                .hint("Connect to a server directly."));
-        }
+        startup.replicates = match startup.settings.take("replication").as_deref() {
+            None | Some(b"false" | b"off" | b"no" | b"0") => false,
+            Some(b"database") => true,
+            Some(_) => {
+                return Err(
+                    Problem::new("0A000", "the endpoint takes no physical replication connections")
+                        .hint("Connect to a server directly, or with replication=database for a change feed."),
+                );
+            }
+        };
         startup.pooling = match startup.settings.take("synapse.pool").as_deref() {
             None => None,
             Some(b"session") => Some(Pooling::Session),

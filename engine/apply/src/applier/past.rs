@@ -1,8 +1,8 @@
 //! Drops what this node keeps of members that were removed, once it needs nothing of them any more.
 
 use synapse_engine_context::error::Error;
-use synapse_engine_context::sql;
 use synapse_engine_context::stream::lock;
+use synapse_engine_context::{feeds, sql};
 use synapse_engine_identity::Origin;
 
 use super::Applier;
@@ -16,7 +16,14 @@ impl Applier {
     /// Drops the replication origins and the logs of past members. An origin that is still in use is dropped later.
     pub(super) async fn drop_past(&mut self) -> Result<(), Error> {
         let origins = self.shared.logs.journal.origins().into_iter();
-        let spent: Vec<Origin> = origins.filter(|origin| self.is_spent(*origin)).collect();
+        let floors = feeds::floors(&self.shared);
+        let is_read = |origin: &Origin| {
+            let log = self.shared.logs.journal.existing(*origin);
+            log.is_none_or(|log| feeds::floor_of(&floors, *origin) >= log.end())
+        };
+        let spent: Vec<Origin> = origins
+            .filter(|origin| self.is_spent(*origin) && is_read(origin))
+            .collect();
         for origin in spent {
             self.queues.remove(&origin);
             self.sessions.remove(&origin);

@@ -13,7 +13,7 @@ use synapse_engine_identity::{NodeId, VersionVector};
 use synapse_engine_links::peer_rpc::ask;
 use synapse_engine_plan::Mapping;
 use synapse_engine_plan::undo::{Touched, Undo, Without};
-use synapse_engine_setup::{OF_CELLS, SCHEMA};
+use synapse_engine_setup::{SCHEMA, is_protocol_table};
 use synapse_engine_statements::{Whole, writable};
 use synapse_wal_types::{Lsn, Xid};
 
@@ -119,7 +119,7 @@ impl Tail {
         }
         for change in next.block.changes_of(next.at) {
             let relation = change.relation();
-            let is_ours = relation.schema == SCHEMA && !OF_CELLS.contains(&relation.name.as_str());
+            let is_ours = relation.schema == SCHEMA && !is_protocol_table(&relation.name);
             if is_void && (is_ours || matches!(change, Change::Truncate { .. })) {
                 return Err(impossible(&format!(
                     "one of them has changed or truncated {}.{}",

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use synapse_engine_change::{Change, ChangeSet};
-use synapse_engine_context::schema;
 use synapse_engine_context::stream::NodeKernel;
+use synapse_engine_context::{feeds, schema};
 use synapse_engine_identity::Stamp;
 use synapse_engine_plan::writes_of;
 
@@ -12,7 +12,7 @@ use super::relations::Relations;
 
 /// Tells the kernel every change of `set`, under `stamp`.
 pub(super) fn note(kernel: &mut NodeKernel, stamp: &Stamp, relations: &Relations, set: &ChangeSet) {
-    for change in set.iter(0..set.len()) {
+    for change in set.iter(0..set.len()).filter(|it| !feeds::is_message(it.relation())) {
         if let Some(table) = schema::settled(&change, &relations.shared.numbers) {
             kernel.registers_mut().settle(table);
         }

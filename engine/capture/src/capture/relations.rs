@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use synapse_engine_change::{ChangeSet, Column, Identity, OpCode, Relation, Value};
 use synapse_engine_context::error::Error;
+use synapse_engine_context::feeds::is_message;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::tables::{self, from_relation};
 use synapse_engine_plan::Mapping;
-use synapse_engine_setup::{Fingerprint, OF_CELLS, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
+use synapse_engine_setup::{
+    Fingerprint, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded, is_protocol_table,
+};
 use synapse_wal_pgoutput as pgoutput;
 use synapse_wal_types::Oid;
 
@@ -104,7 +107,7 @@ impl Relations {
     /// Makes sure that every relation of `set` has a mapping. Relations that come back from a spool are new values.
     pub(super) fn check(&mut self, set: &ChangeSet) -> Result<(), Error> {
         let now = self.shared.directory().fingerprint;
-        for relation in set.parts().0 {
+        for relation in set.parts().0.iter().filter(|it| !is_message(it)) {
             if self.mappings.get(relation).is_none_or(|(from, _)| *from != now) {
                 let mapping = self.map(relation)?;
                 self.mappings.insert(Arc::clone(relation), (now, mapping));
@@ -217,7 +220,7 @@ impl Relations {
 /// Whether a table is replicated. Of our own schema some are, whatever the configuration excludes.
 fn replicated(exclude: &[Pattern], schema: &str, name: &str) -> bool {
     match schema == SCHEMA {
-        true => [POLICIES, VERSIONS, OUTBOX].contains(&name) || OF_CELLS.contains(&name),
+        true => [POLICIES, VERSIONS, OUTBOX].contains(&name) || is_protocol_table(name),
         false => !excluded(exclude, schema, name),
     }
 }

@@ -103,9 +103,13 @@ async fn empty(shared: &Shared, client: &Client) -> Result<(), Error> {
         .batch_execute("DELETE FROM synapse.displaced; DELETE FROM synapse.rivals")
         .await?;
     let directory = shared.directory();
-    for table in std::iter::once(synapse_engine_setup::VERSIONS).chain(synapse_engine_setup::OF_CELLS) {
+    let own = synapse_engine_setup::OF_CELLS
+        .into_iter()
+        .chain(synapse_engine_setup::OF_FEEDS);
+    for table in own.chain([synapse_engine_setup::VERSIONS]) {
         if directory.get(synapse_engine_setup::SCHEMA, table).is_some() {
-            client.batch_execute(&format!("DELETE FROM synapse.{table}")).await?;
+            let delete = format!("SET LOCAL session_replication_role = replica; DELETE FROM synapse.{table}");
+            client.batch_execute(&delete).await?;
         }
     }
     let tables = directory.catalog.tables.iter();

@@ -60,6 +60,7 @@ fn render(daemon: &Daemon, status: &Status) -> String {
         page.single(telemetry::OPEN_PART_SECONDS, help, open);
     }
     page.certificates(&status.certificates, endpoint);
+    page.feeds(&status.feeds);
     page.clocks(status);
     page.checks(&status.checks);
     let help = "Transactions of an origin that were applied";
@@ -108,6 +109,27 @@ impl Page {
     fn family(&mut self, name: &str, help: &str) {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
+    }
+
+    fn feeds(&mut self, feeds: &[synapse_engine_feed::Feed]) {
+        if feeds.is_empty() {
+            return;
+        }
+        let help = "Age of the oldest change that a feed's consumer has not confirmed";
+        let lags = feeds
+            .iter()
+            .filter(|it| it.lost.is_none())
+            .map(|it| (&it.name, it.lag_seconds));
+        self.labelled(telemetry::FEED_LAG_SECONDS, help, "feed", lags);
+        let active = feeds.iter().map(|it| (&it.name, u8::from(it.active)));
+        self.labelled(
+            telemetry::FEED_ACTIVE,
+            "Whether a consumer reads a feed",
+            "feed",
+            active,
+        );
+        let lost = feeds.iter().map(|it| (&it.name, u8::from(it.lost.is_some())));
+        self.labelled(telemetry::FEED_LOST, "Whether a feed is lost", "feed", lost);
     }
 
     /// A metric without labels.

@@ -152,7 +152,7 @@ async fn consumers(client: &Client) -> Result<Option<String>, Error> {
     Ok(names.map(|names| {
         format!(
             "these replication slots read this server alone, so they can get commits that a failover undoes, and miss rows \
-             of other nodes: {names}; hint: see \"Change data capture\" in the manual"
+             of other nodes: {names}; hint: let their consumers read a feed instead, with `synapsectl feed create`"
         )
     }))
 }

@@ -72,6 +72,7 @@ fn sample() -> Status {
         writer: None,
         endpoint: None,
         sharding: None,
+        feeds: Vec::new(),
         schema_changes: None,
         archive: None,
         certificates: Certificates {

@@ -284,7 +284,7 @@ BEGIN
                                    'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
-    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'),
+    PERFORM synapse.set_kinds(p_tables), synapse.note_publications(), synapse.at_commit('check_kinds'),
             synapse.note('meanings', synapse.noted('meanings', 'names')),
             synapse.require_new_nodes(p_tables @? '$[*].keys_per_cell');
     IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN

@@ -87,7 +87,10 @@ pub enum Event {
     /// They have agreed with the looks of an earlier query on the same connections.
     #[error("short queries")]
     Short,
-    /// They have not agreed.
+    /// A consumer has got the branches of several cells as one transaction.
+    #[error("transactions of several cells in the feed")]
+    FedTogether,
+    /// The snapshots of a read have not agreed.
     #[error("rejected reads")]
     Rejected,
 }

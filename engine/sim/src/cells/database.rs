@@ -11,7 +11,7 @@ pub(super) const KEYS: usize = 2 * SHARDS as usize;
 pub(super) const REFERENCE: usize = KEYS;
 /// The bits above these are those of writes on a server's own port.
 pub(super) const ATTEMPTS_MAX: usize = 104;
-const OWN_PORTS: Set = Set::MAX << ATTEMPTS_MAX;
+pub(super) const OWN_PORTS: Set = Set::MAX << ATTEMPTS_MAX;
 
 /// Each transaction has a bit.
 pub(super) type Set = u128;
@@ -116,6 +116,10 @@ pub(super) struct Database {
     pub(super) reserved: i64,
     /// There too: how many of the ids to skip that reservation has.
     pub(super) skips: usize,
+    /// There too: the last round of the feed.
+    pub(super) round: usize,
+    /// How many of its commits a mover has made.
+    pub(super) moves: usize,
 }
 
 impl Database {
@@ -136,6 +140,8 @@ impl Database {
             spare: None,
             reserved: 0,
             skips: 0,
+            round: 0,
+            moves: 0,
         }
     }
 

@@ -57,6 +57,10 @@ pub(super) async fn disturb(world: Rc<World>) {
         laws.iter().for_each(|(law, holds)| world.require(*law, each(*holds)));
         world.require(Law::WaitsEnd, world.is_quiet());
     }
+    if world.runs(super::world::Workload::Feed) {
+        let has_all = world.comes_true(|| super::feed::has_all(&world)).await;
+        world.require(Law::FeedIsWhole, has_all);
+    }
     // A look that has begun at rest has to end.
     let wanted = world.looks.get() + 2;
     world.require(

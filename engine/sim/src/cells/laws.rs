@@ -69,6 +69,15 @@ pub enum Law {
     /// Checked by each such statement.
     #[error("a write without a shard key finds a row that changes its key")]
     WriteFindsRow,
+    /// Checked by each transaction of the feed, and in the end.
+    #[error("a consumer gets each transaction that stands once and in one piece, and no other")]
+    FeedIsWhole,
+    /// Checked by each transaction of the feed.
+    #[error("a consumer gets the writes of a row in their order, wherever it has moved")]
+    FeedKeepsOrder,
+    /// Checked whenever rounds are sent.
+    #[error("each writer of main continues the rounds that a consumer has got")]
+    OneNumbering,
     /// Checked while a node of each cell stays away.
     #[error("a majority of each cell ends all parts, and writes all shards")]
     MajorityGoesOn,

@@ -66,7 +66,11 @@ impl Writer {
             let now = term.newest().placement;
             let has_just_undone = matches!(now.moving, Some((_, Stage::Discarding))) && now.version.0 == version.0 + 1;
             let passes = now.version == version || has_just_undone && world.has(Mutant::WrittenAfterUndo);
-            let commit = passes.then(|| term.commit(change));
+            let marked = |database: &mut Database| {
+                database.moves += usize::from(mode == Mode::Shared);
+                change(database);
+            };
+            let commit = passes.then(|| term.commit(marked));
             world.check_placements();
             commit.ok_or(Failure)
         });

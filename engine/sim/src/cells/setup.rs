@@ -223,4 +223,21 @@ pub enum Mutant {
     OrderUnproven,
     /// Each cell is marked just before its own snapshot, and not before all of them.
     MarkedLate,
+
+    /// A round of the feed is sent before a quorum has it.
+    SentBeforeStored,
+    /// A round has commits that no quorum has yet.
+    UncertainCommitSent,
+    /// A round has a void commit.
+    VoidCommitSent,
+    /// A target's writes of a shard do not wait for those of its source.
+    TakenBeforeGiven,
+    /// A round has the copy and the deletes of a move.
+    MoveSent,
+    /// A decision does not wait for a branch that is still prepared.
+    OpenBranchUnseen,
+    /// A branch comes with its decision, before what it has waited for in its own cell.
+    BranchOvertakes,
+    /// A branch that is written again comes before an earlier write on a server's own port.
+    RedoOvertakes,
 }

@@ -60,6 +60,7 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Ordered,
         Event::Short,
         Event::Rejected,
+        Event::FedTogether,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
     let rare = [
@@ -230,6 +231,31 @@ fn each_promise_in_a_loan_is_needed() {
         (Mutant::SpareGivenAway, Law::IdsAscend),
         (Mutant::GivenIdUnpassed, Law::IdsAscend),
     ]);
+}
+
+#[test]
+fn a_consumer_gets_every_commit_in_more_seeds() {
+    for seed in (SEEDS..20 * SEEDS).filter(|seed| seed % 9 == 4) {
+        assert_eq!(run(seed, Setup::default()).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn each_promise_in_the_feed_is_needed() {
+    for (mutant, law) in [
+        (Mutant::SentBeforeStored, Law::OneNumbering),
+        (Mutant::UncertainCommitSent, Law::FeedIsWhole),
+        (Mutant::VoidCommitSent, Law::FeedIsWhole),
+        (Mutant::TakenBeforeGiven, Law::FeedKeepsOrder),
+        (Mutant::MoveSent, Law::FeedKeepsOrder),
+        (Mutant::OpenBranchUnseen, Law::FeedIsWhole),
+        (Mutant::BranchOvertakes, Law::FeedKeepsOrder),
+        (Mutant::RedoOvertakes, Law::FeedKeepsOrder),
+    ] {
+        // Only these seeds have a consumer.
+        let (mutant, seeds) = (Some(mutant), (4..20 * SEEDS).step_by(9));
+        find(Setup { mutant, trace: false }, law, seeds);
+    }
 }
 
 #[test]

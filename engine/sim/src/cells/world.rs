@@ -14,6 +14,7 @@ use super::cut::Archives;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};
 use super::departures::Journeys;
 use super::faults::Aim;
+use super::feed::Feed;
 use super::loans::Drawn;
 use super::server::{Mode, Node, Object, Session};
 use super::storm::Storm;
@@ -44,6 +45,8 @@ pub(super) enum Workload {
     Claims,
     /// A row changes its shard key, while others write it without that.
     Departures,
+    /// A consumer reads the change feed.
+    Feed,
 }
 
 /// A commit that an endpoint has begun. Its id is its place among them.
@@ -81,6 +84,7 @@ pub(super) struct World {
     /// For each value of the unique key: the attempts that have claimed it.
     pub(super) claimants: RefCell<BTreeMap<u64, Set>>,
     pub(super) journeys: RefCell<Journeys>,
+    pub(super) feed: RefCell<Feed>,
     numbers: Shared<u32>,
     counts: RefCell<Counts>,
     broken: RefCell<BTreeSet<Law>>,
@@ -132,6 +136,7 @@ impl World {
             (seed % 8 == 6, Workload::ExplicitIds),
             (seed % 7 == 5, Workload::Claims),
             (seed % 5 == 4, Workload::Departures),
+            (seed % 9 == 4, Workload::Feed),
         ];
         World {
             workloads: chosen.chain(by_seed.iter().filter(|it| it.0).map(|it| it.1)).collect(),
@@ -151,6 +156,7 @@ impl World {
             drawn: RefCell::default(),
             claimants: RefCell::default(),
             journeys: RefCell::default(),
+            feed: RefCell::default(),
             numbers: Shared::new(numbers.start),
             counts: RefCell::default(),
             broken: RefCell::default(),

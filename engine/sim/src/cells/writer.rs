@@ -9,7 +9,7 @@ use synapse_shard_twophase::{Settler, forget};
 use super::cell::{Cell, Gate, Term};
 use super::database::shards;
 use super::world::{Workload, World};
-use super::{Mutant, loans};
+use super::{Mutant, feed, loans};
 use crate::tasks::Owner;
 
 #[derive(Clone)]
@@ -31,6 +31,9 @@ pub(super) fn begin(world: &Rc<World>, cell: usize) {
     }
     if world.runs(Workload::Loans) {
         world.tasks.spawn(daemon, loans::keep(writer.clone()));
+    }
+    if world.runs(Workload::Feed) && cell == 0 {
+        world.tasks.spawn(daemon, feed::keep(writer.clone()));
     }
     world.tasks.spawn(daemon, writer.clone().settle_parts());
     world.tasks.spawn(daemon, writer.forget_decisions());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synapse_engine_context::clock;
+use synapse_engine_context::feeds::journalled_prefix;
 use synapse_engine_context::parts::{self, CARRIED};
 use synapse_engine_setup::{COMMITS, SCHEMA};
 use synapse_engine_writer::Error as WriterError;
@@ -29,7 +30,7 @@ pub(crate) const PIECE_BYTES: usize = 128 << 10;
 /// A row is stored whole. As text a much larger one would exceed what the server can allocate.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The prefix of the messages of `synapse.follow`.
-const FOLLOW: &str = "synapse-follow";
+pub(super) const FOLLOW: &str = "synapse-follow";
 /// A schema change may have created the table itself. Outside of `main` only a table with a kind takes rows.
 const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1 \
     UNION ALL SELECT WHERE $2 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = $1)";
@@ -145,6 +146,16 @@ impl<'a> Reader<'a> {
             }
             Message::BeginPrepare(begin) if begin.prepare_lsn >= self.floor => {
                 return self.begin(begin.gid, data).await;
+            }
+            // An application's message is for the feeds, so a branch that is written again has it too.
+            Message::Message(it) if it.transactional && journalled_prefix(&self.node.shared, it.prefix).is_some() => {
+                self.carry(&[], data).await?;
+                let is_stored = self.stores();
+                return Ok(self
+                    .open
+                    .as_mut()
+                    .filter(|_| is_stored)
+                    .and_then(|open| open.piece.append([&data[..]])));
             }
             Message::Message(message) if message.transactional => {
                 return Ok(self.hear(message.prefix, message.content, data));

@@ -14,6 +14,7 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
+use crate::commits::reader::FOLLOW;
 use crate::commits::{Branches, member};
 use crate::error::Error;
 use crate::placement;
@@ -29,6 +30,7 @@ const NOTE: &str = "INSERT INTO synapse.commits SELECT id, decider, false FROM s
 const OWN_KEY: &str = "INSERT INTO synapse.ddl_key (digest) VALUES (sha256($1)) ON CONFLICT (only_row) DO UPDATE SET digest = excluded.digest";
 /// The schema of version 0.2.0 lacks the function.
 const CAN_PAUSE: &str = "SELECT WHERE to_regproc('synapse.pause_triggers') IS NOT NULL";
+const EMIT: &str = "SELECT pg_catalog.pg_logical_emit_message(true, $1, $2)";
 const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
 
 impl Branches {
@@ -167,6 +169,10 @@ impl Redo<'_> {
     async fn take(&mut self, message: &Message<'_>) -> Result<(), Error> {
         if let Message::Message(logical) = message {
             self.flush().await?;
+            if logical.prefix != FOLLOW {
+                let parameters = [(&logical.prefix as _, Type::TEXT), (&logical.content as _, Type::BYTEA)];
+                return Ok(self.session.execute_typed(EMIT, &parameters).await.map(drop)?);
+            }
             (self.tables, self.decoder) = (None, Decoder::new(self.serves));
             let batch = str::from_utf8(logical.content).map_err(Error::value)?;
             let parameters = [(&batch as _, Type::TEXT), (&self.writer.key as _, Type::BYTEA)];

@@ -119,7 +119,8 @@ impl Term {
     /// A transaction that keeps the placement at this version, and the shards that move.
     async fn begin(&self, version: Version) -> Result<(Client, ShardSet), Error> {
         let session = self.node.session().await?;
-        session.batch_execute("BEGIN").await?;
+        let mark = synapse_engine_context::feeds::mark_move(&self.node.shared);
+        session.batch_execute(&format!("BEGIN; {mark}")).await?;
         let shards = placement::hold(&session, version).await?;
         let over = || Error::Move(MoveError::Over(self.node.shared.cell()));
         Ok((session, shards.ok_or_else(over)?))

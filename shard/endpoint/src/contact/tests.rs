@@ -15,6 +15,10 @@ impl Node for Unused {
         unreachable!("the tests bring the reports")
     }
 
+    fn feed(self: Arc<Self>, _: u64) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> {
+        unreachable!("the tests have no consumers")
+    }
+
     fn enter(&self, _: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>> {
         unreachable!("the tests have no clients")
     }

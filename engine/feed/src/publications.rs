@@ -1,0 +1,219 @@
+//! Which changes a consumer gets, and how their tables are described to it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use synapse_engine_change::{Block, Change, Relation};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::exclusions;
+use synapse_engine_identity::CellName;
+use synapse_engine_setup::{Fingerprint, excluded};
+use synapse_shard_feed::{Actions, Attribute, Table};
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Row};
+
+use crate::error::Error;
+
+/// The definitions of each publication from version $2 to $3, the newest last. A publication's first one counts for earlier times too.
+const DEFINITIONS: &str = "SELECT name, definition::text, version = (SELECT max(version) FROM synapse.feed_publications WHERE name = p.name) \
+    FROM synapse.feed_publications p WHERE name = ANY ($1) AND (version > $2 AND version <= $3 OR version = (SELECT coalesce(max(version) \
+    FILTER (WHERE version <= $2), min(version)) FROM synapse.feed_publications WHERE name = p.name)) ORDER BY version";
+/// The journal has no modifiers, and the OIDs of another server.
+const COLUMNS: &str = "SELECT attname::text, atttypid, atttypmod, attgenerated <> '', nspname::text, typname::text \
+    FROM pg_attribute, LATERAL (WITH RECURSIVE base AS (SELECT * FROM pg_type WHERE oid = atttypid \
+        UNION ALL SELECT t.* FROM pg_type t JOIN base ON t.oid = base.typbasetype) SELECT * FROM base WHERE typtype <> 'd') t \
+    JOIN pg_namespace n ON n.oid = typnamespace WHERE attrelid = to_regclass(format('%I.%I', $1, $2)) AND attnum > 0";
+const MAY_READ: &str = "SELECT synapse.may_read_feed_of($1, to_regclass(format('%I.%I', $2, $3)))";
+/// Lower OIDs are the same on all servers (`FirstGenbkiObjectId`).
+const FIRST_OWN_OID: u32 = 10_000;
+const TEXT_OID: u32 = 25;
+
+type Name = (String, String);
+
+/// As `synapse.describe_publication` has it.
+#[derive(Deserialize)]
+struct Definition {
+    all: bool,
+    generated: bool,
+    actions: Actions,
+    tables: Vec<Listed>,
+}
+
+/// A table that has rows.
+#[derive(Deserialize)]
+struct Listed {
+    schema: String,
+    name: String,
+    /// It is published under this name.
+    root: Name,
+    partitions: usize,
+    sharded: bool,
+}
+
+struct Published {
+    table: Listed,
+    generated: bool,
+    actions: Actions,
+}
+
+/// What the consumer gets of one relation.
+pub(crate) struct Sent {
+    pub(crate) table: Arc<Table>,
+    actions: Actions,
+    sharded: bool,
+}
+
+pub(crate) struct Publications {
+    shared: Arc<Shared>,
+    role: String,
+    names: Vec<String>,
+    published: HashMap<Name, Published>,
+    /// The relations that have been seen, under this catalogue.
+    sent: (Fingerprint, HashMap<Arc<Relation>, Option<Sent>>),
+    /// Whose relations are among these.
+    known: Vec<Arc<Block>>,
+}
+
+impl Publications {
+    pub(crate) fn new(shared: &Arc<Shared>, role: &str, names: Vec<String>) -> Self {
+        Publications {
+            shared: Arc::clone(shared),
+            role: role.to_owned(),
+            names,
+            published: HashMap::new(),
+            sent: (Fingerprint(0), HashMap::new()),
+            known: Vec::new(),
+        }
+    }
+
+    /// From now on a table counts if it is in any of these versions. A transaction may write a table before it renames it.
+    pub(crate) async fn load(&mut self, session: &Client, first: u64, last: u64) -> Result<(), Error> {
+        let versions = [first, last].map(u64::cast_signed);
+        let values = [
+            (&self.names as _, Type::TEXT_ARRAY),
+            (&versions[0] as _, Type::INT8),
+            (&versions[1] as _, Type::INT8),
+        ];
+        let (rows, exclude) = (
+            session.query_typed(DEFINITIONS, &values).await?,
+            exclusions(&self.shared),
+        );
+        (self.published, self.sent.1, self.known) = Default::default();
+        for row in rows {
+            let definition = match (row.try_get::<_, Option<&str>>(1)?, row.try_get(2)?) {
+                (Some(text), _) => serde_json::from_str(text).map_err(|it| Error::Unreadable(it.to_string()))?,
+                (None, true) => return Err(Error::NoPublication(row.try_get(0)?)),
+                (None, false) => continue,
+            };
+            let Definition {
+                all,
+                generated,
+                mut actions,
+                tables,
+            } = definition;
+            let own = actions;
+            for table in tables {
+                let name = (table.schema.clone(), table.name.clone());
+                if !all && excluded(&exclude, &name.0, &name.1) {
+                    let what = format!("the table {}.{}, which is not replicated", name.0, name.1);
+                    return Err(Error::unsupported(what, "take it out of the publication"));
+                }
+                let other = self.published.get(&name).map(|it| it.actions).unwrap_or_default();
+                (actions.insert, actions.update) = (own.insert || other.insert, own.update || other.update);
+                (actions.delete, actions.truncate) = (own.delete || other.delete, own.truncate || other.truncate);
+                let published = Published {
+                    table,
+                    generated,
+                    actions,
+                };
+                self.published.insert(name, published);
+            }
+        }
+        Ok(())
+    }
+
+    /// Must come before [`Publications::sent`] for the changes of a block. So many blocks are read at a time.
+    pub(crate) async fn learn(&mut self, session: &Client, block: &Arc<Block>, at_once: usize) -> Result<(), Error> {
+        if self.known.iter().any(|it| Arc::ptr_eq(it, block)) {
+            return Ok(());
+        }
+        for relation in block.changes.parts().0 {
+            if !self.sent.1.contains_key(relation) {
+                let sent = self.describe(session, relation).await?;
+                self.sent.1.insert(Arc::clone(relation), sent);
+            }
+        }
+        self.known.truncate(at_once);
+        self.known.insert(0, Arc::clone(block));
+        Ok(())
+    }
+
+    /// Between two transactions: forgets the descriptions if the schema has changed.
+    pub(crate) fn review(&mut self) {
+        let now = self.shared.directory().fingerprint;
+        if self.sent.0 != now {
+            (self.sent, self.known) = ((now, HashMap::new()), Vec::new());
+        }
+    }
+
+    /// Each cell has the rows of reference tables, and the consumer gets those of `main`.
+    pub(crate) fn sent(&self, cell: CellName, change: &Change<'_>) -> Option<&Sent> {
+        let sent = self
+            .sent
+            .1
+            .get(change.relation())
+            .expect("its block was learnt")
+            .as_ref()?;
+        let is_published = match change {
+            Change::Insert { .. } => sent.actions.insert,
+            Change::Update { .. } => sent.actions.update,
+            Change::Delete { .. } => sent.actions.delete,
+            Change::Truncate { .. } => sent.actions.truncate,
+        };
+        (is_published && (sent.sharded || cell.is_main())).then_some(sent)
+    }
+
+    async fn describe(&self, session: &Client, relation: &Arc<Relation>) -> Result<Option<Sent>, Error> {
+        let Some(published) = self.published.get(&(relation.schema.clone(), relation.name.clone())) else {
+            return Ok(None);
+        };
+        let (root, text) = (&published.table.root, |it| (it, Type::TEXT));
+        let values = [text(&self.role as _), text(&root.0 as _), text(&root.1 as _)];
+        if !session
+            .query_typed_one(MAY_READ, &values)
+            .await?
+            .try_get::<_, bool>(0)?
+        {
+            let hint = "a feed has all rows, so its role needs SELECT, and BYPASSRLS if the table has row security";
+            return Err(Error::Denied(format!("table {}.{}", root.0, root.1), hint));
+        }
+        let present = session.query_typed(COLUMNS, &values[1..]).await?;
+        let attribute = |(at, column): (usize, &synapse_engine_change::Column)| {
+            let now = present.iter().find(|it| it.get::<_, &str>(0) == column.name);
+            let is_own = column.type_oid >= FIRST_OWN_OID;
+            let is_alike =
+                |it: &&Row| is_own && it.get::<_, u32>(1) >= FIRST_OWN_OID || it.get::<_, u32>(1) == column.type_oid;
+            let alike = now.filter(is_alike);
+            let is_generated = now.is_some_and(|it| it.get(3));
+            (!is_generated || published.generated || column.key).then(|| Attribute {
+                at,
+                // A type that may be gone is sent as text.
+                type_oid: alike.map_or(if is_own { TEXT_OID } else { column.type_oid }, |it| it.get(1)),
+                modifier: alike.map_or(-1, |it| it.get(2)),
+                type_name: alike.filter(|_| is_own).map(|it| (it.get(4), it.get(5))),
+            })
+        };
+        let table = Table {
+            relation: Arc::clone(relation),
+            name: root.clone(),
+            partitions: published.table.partitions,
+            columns: relation.columns.iter().enumerate().filter_map(attribute).collect(),
+        };
+        Ok(Some(Sent {
+            table: Arc::new(table),
+            actions: published.actions,
+            sharded: published.table.sharded,
+        }))
+    }
+}
