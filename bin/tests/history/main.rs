@@ -24,4 +24,5 @@ mod proxy;
 mod round;
 mod settings;
 mod stage;
+mod subscriber;
 mod workloads;

@@ -14,6 +14,7 @@ use crate::paths::{Logs, Paths};
 use crate::points;
 use crate::settings::Settings;
 use crate::stage::{Diary, PATIENCE, Stage, patiently};
+use crate::subscriber::Subscriber;
 use crate::workloads::load::Load;
 
 /// How many violations of one kind are printed for each workload.
@@ -33,13 +34,15 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     if let Err(why) = stage.create(&load.tables()).await {
         panic!("the tables are not made {why}\n{}", stage.cluster.report().await);
     }
+    let subscriber = Subscriber::new(&stage).await;
     let (diary, mover) = (Diary { start: Instant::now() }, Mover::new(&stage));
     let began = SystemTime::now();
     let mut faults = Faults::new(&mut stage, diary);
     let clients = load.run(settings, &endpoints, diary.start);
-    let mut stuck = disturb(settings, &load, clients, (&mover, diary), &mut faults)
-        .await
-        .err();
+    let mut stuck = tokio::select! {
+        disturbed = disturb(settings, &load, clients, (&mover, diary), &mut faults) => disturbed.err(),
+        never = subscriber.follow_schema() => never,
+    };
     let (took, (struck, ended)) = (diary.start.elapsed(), faults.finish());
     if stuck.is_none() {
         stuck = cells::until_clean(&stage).await.err();
@@ -59,6 +62,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
         for (workload, _) in &load.workloads {
             found.push((workload.name(), workload.check(&stage).await));
         }
+        found.push(("the feed", subscriber.check(&stage).await));
     }
     for (_, tally) in &load.workloads {
         ending.errors.extend(tally.borrow().errors.keys().cloned());
