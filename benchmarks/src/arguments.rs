@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Endpoint(Options),
     /// What a quorum adds to a commit, against a physical synchronous standby
     Quorum(Options),
+    /// The change feed, against a slot of one server
+    Feed(Options),
     /// What a node, a cell and several cells spend on each kind of work, and on a move
     Shards(Options),
     /// Statements that need several cells, against one server and postgres_fdw

@@ -4,6 +4,7 @@ pub(crate) mod capture;
 mod catchup;
 mod copy;
 mod endpoint;
+mod feed;
 mod import;
 mod latency;
 mod members;
@@ -54,6 +55,8 @@ pub enum Name {
     Endpoint,
     /// Quorum commit.
     Quorum,
+    /// The change feed.
+    Feed,
     /// Moves, and work in several cells.
     Shards,
     /// Statements that need several cells.
@@ -70,7 +73,7 @@ pub enum Name {
 
 impl Name {
     /// All benchmarks, in the order in which `all` runs them.
-    pub const ALL: [Name; 18] = [
+    pub const ALL: [Name; 19] = [
         Name::Capture,
         Name::Catchup,
         Name::Steady,
@@ -83,6 +86,7 @@ impl Name {
         Name::Schema,
         Name::Endpoint,
         Name::Quorum,
+        Name::Feed,
         Name::Shards,
         Name::Queries,
         Name::Archive,
@@ -107,6 +111,7 @@ impl Name {
             Name::Schema => "schema",
             Name::Endpoint => "endpoint",
             Name::Quorum => "quorum",
+            Name::Feed => "feed",
             Name::Shards => "shards",
             Name::Queries => "queries",
             Name::Archive => "archive",
@@ -129,6 +134,7 @@ impl Name {
             Name::Schema => schema::measure(session).await,
             Name::Endpoint => endpoint::measure(session).await,
             Name::Quorum => quorum::measure(session).await,
+            Name::Feed => feed::measure(session).await,
             Name::Shards => shards::measure(session).await,
             Name::Queries => queries::measure(session).await,
             Name::Members => members::measure(session).await,

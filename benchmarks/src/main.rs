@@ -23,6 +23,7 @@ fn main() -> ExitCode {
         Command::Schema(options) => measure(&[Name::Schema], &options),
         Command::Endpoint(options) => measure(&[Name::Endpoint], &options),
         Command::Quorum(options) => measure(&[Name::Quorum], &options),
+        Command::Feed(options) => measure(&[Name::Feed], &options),
         Command::Shards(options) => measure(&[Name::Shards], &options),
         Command::Queries(options) => measure(&[Name::Queries], &options),
         Command::Members(options) => measure(&[Name::Members], &options),

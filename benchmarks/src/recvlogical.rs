@@ -19,7 +19,13 @@ pub(crate) fn command(bin: &Path, server: &PlainServer, major: u32, slot: &str, 
         .arg("-h")
         .arg(&server.socket_dir)
         .args(["-p", &server.port.to_string(), "-U", "postgres", "-d", DATABASE]);
-    command.args(["--start", "--slot", slot, "--file", "/dev/null", "--no-loop"]);
+    discard(command.args(["--slot", slot]), major, until);
+    command
+}
+
+/// The same for a command that names its server and slot.
+pub(crate) fn discard(command: &mut Command, major: u32, until: Option<Lsn>) {
+    command.args(["--start", "--file", "/dev/null", "--no-loop"]);
     let options = [
         format!("proto_version={}", protocol(major)),
         format!("publication_names={PUBLICATION}"),
@@ -32,7 +38,6 @@ pub(crate) fn command(bin: &Path, server: &PlainServer, major: u32, slot: &str, 
         command.args(["--endpos", &until.to_string()]);
     }
     command.stdin(std::process::Stdio::null()).kill_on_drop(true);
-    command
 }
 
 /// The newest protocol version that a server supports. Our client requests the same. Version 2 streams transactions
