@@ -77,7 +77,7 @@ impl Command {
             Command::Node(command) => command.run(reach, output).await,
             Command::Writer(command) => command.run(reach, output),
             Command::Upgrade(command) => command.run(reach, output).await,
-            Command::Import(command) => command.run(output).await,
+            Command::Import(command) => command.run(reach, output).await,
             Command::Feed(command) => command.run(reach, output),
             Command::Role(command) => command.run(output).await,
             Command::Token(command) => command.run(reach, output),

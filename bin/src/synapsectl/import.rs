@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use synapse_bin_console::columns::listed;
 use synapse_bin_console::{Output, explain};
-use synapse_engine_admin::{self as admin, Switch, release_sources};
+use synapse_engine_admin::{self as admin, Switch, WAY_BACK, WayBack, release_sources};
 
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 
 /// Watch, complete or cancel the import that `synapsed adopt --from` has begun
@@ -29,6 +30,9 @@ pub(crate) enum Import {
         /// Let the sources take writes again if the endpoints cannot open within this time
         #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
         timeout: Duration,
+        /// Keep the source current: it subscribes to a feed at these endpoints, like 'host=10.0.0.1,10.0.0.2 port=5000'
+        #[arg(long, value_name = "ENDPOINTS")]
+        way_back: Option<String>,
         #[command(flatten)]
         node: FirstNode,
     },
@@ -63,7 +67,7 @@ pub(crate) struct FirstNode {
 }
 
 impl Import {
-    pub(crate) async fn run(self, output: Output) -> anyhow::Result<Exit> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Import::Status(node) => {
                 let status = open(&node.admin_dsn).await?.status().await.map_err(refused)?;
@@ -79,6 +83,7 @@ impl Import {
                 confirm,
                 no_verify,
                 timeout,
+                way_back,
                 node,
             } => {
                 let import = open(&node.admin_dsn).await?;
@@ -92,7 +97,8 @@ impl Import {
                     verifies: !no_verify,
                     pause_max: timeout,
                 };
-                let switched = import.switch(how).await.map_err(refused)?;
+                let way_back = way_back.as_deref().map(|endpoints| WayBack { endpoints, feed: reach });
+                let switched = import.switch(how, way_back).await.map_err(refused)?;
                 output.print(&switched, || switched.to_string())?;
                 Ok(Exit::Done)
             }
@@ -100,7 +106,7 @@ impl Import {
                 confirm: false, reopen, ..
             } => bail!(Failure::unconfirmed(match reopen {
                 true =>
-                    "the sources would take writes again, without those of the cluster. Stop its daemons first, or both take writes",
+                    "the sources would take writes again, without those of the cluster that no --way-back has brought. Stop its daemons first, or both take writes",
                 false => "the import would end, and its sources would be as they were before it",
             })),
             Import::Cancel {
@@ -122,6 +128,26 @@ impl Import {
                 Ok(Exit::Done)
             }
         }
+    }
+}
+
+impl admin::Feed for Reach {
+    fn create(&self) -> anyhow::Result<()> {
+        let wanted = json!({ "name": WAY_BACK, "publications": [WAY_BACK] });
+        self.change::<Value>("/v1/feeds/create", &wanted).map(drop)
+    }
+
+    fn remove(&self) -> anyhow::Result<()> {
+        let (list, _) = self.ask::<Value>("/v1/feeds")?;
+        if list["feeds"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|it| it["name"] == WAY_BACK)
+        {
+            self.change::<Value>("/v1/feeds/drop", &json!({ "name": WAY_BACK }))?;
+        }
+        Ok(())
     }
 }
 

@@ -157,3 +157,8 @@ fn debezium_gets_each_row_of_an_outbox_through_a_failover_and_a_move() {
         &[PATIENT, include_str!("tenants.sh"), FEEDING, include_str!("outbox.sh")],
     );
 }
+
+#[test]
+fn an_imported_server_follows_the_cluster_and_takes_the_applications_back() {
+    tell(9800, &[PATIENT, SOURCE, include_str!("way_back.sh")]);
+}

@@ -25,6 +25,7 @@ mod status;
 mod switch;
 mod verify;
 mod views;
+mod way_back;
 
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub use running::{Import, release_sources};
 pub use status::ImportStatus;
 pub use switch::{Switch, Switched};
 pub use verify::Verified;
+pub use way_back::{Feed, WAY_BACK, WayBack};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The letters of "SyImport" as a number.

@@ -42,7 +42,9 @@ mod wanted;
 
 pub use all_cells::change_all_cells;
 pub use archives::Archives;
-pub use import::{Import, ImportStatus, Intake, Sources, Switch, Switched, Verified, release_sources};
+pub use import::{
+    Feed, Import, ImportStatus, Intake, Sources, Switch, Switched, Verified, WAY_BACK, WayBack, release_sources,
+};
 pub use look::Provision;
 pub use plan::Plan;
 pub use recovery::{Recovery, Whom};

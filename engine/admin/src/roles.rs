@@ -163,6 +163,17 @@ impl Roles {
         self.commit().await.map(|()| found)
     }
 
+    /// Lets a role read all rows, also under row security.
+    pub(crate) async fn show_all_rows(self, name: &str) -> anyhow::Result<()> {
+        let role = escape_identifier(name);
+        let statements = [
+            format!("ALTER ROLE {role} BYPASSRLS"),
+            format!("GRANT pg_read_all_data TO {role}"),
+        ];
+        self.begin(&statements).await?;
+        self.commit().await
+    }
+
     /// # Errors
     /// If there is no such role, or it owns something.
     pub async fn drop(self, name: &str) -> anyhow::Result<PresetRole> {

@@ -190,6 +190,7 @@ pub async fn release_sources(dsns: Vec<Dsn>, reopen: bool) -> anyhow::Result<()>
             "a switch has stopped the writes of {source}, and the cluster may have taken some since; hint: if no application is to \
              use that cluster any more, add --reopen"
         );
+        super::way_back::end(&source).await?;
         source.release().await?;
     }
     Ok(())

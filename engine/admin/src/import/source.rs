@@ -99,12 +99,12 @@ impl Source {
         Ok(Some((row.get(0), row.get(1))))
     }
 
-    /// Leaves out what the import itself changes.
+    /// Leaves out what the import itself changes, and the right that its way back needs.
     pub(super) async fn facts(&self) -> anyhow::Result<Facts> {
         let sql = format!(
             "SELECT object, md5(string_agg(part || ' ' || definition, chr(10) ORDER BY part COLLATE \"C\")) \
                FROM ({}) AS it (object, part, definition) \
-              WHERE object !~ '[ ]synapse_import([.]|$)' \
+              WHERE object !~ '[ ]synapse_import([.]|$)' AND part !~ ' pg_create_subscription$' \
                 AND part NOT IN ('trigger synapse_import', 'setting default_transaction_read_only') GROUP BY 1 \
               UNION ALL SELECT '{STEPS}' || name, concat_ws(' ', seqincrement, seqmin, seqmax) \
                FROM ({}) AS it JOIN pg_sequence ON seqrelid = it.oid",

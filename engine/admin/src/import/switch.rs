@@ -15,6 +15,7 @@ use super::running::{Import, Stage};
 use super::schema::changed;
 use super::sequences::{self, Positions};
 use super::source::{Facts, Source, TABLES};
+use super::way_back::WayBack;
 use super::{merging, named, views};
 
 /// The writes are stopped once a mark takes no longer than this. After so many tries they are anyway.
@@ -43,18 +44,24 @@ pub struct Switched {
 impl Import {
     /// # Errors
     /// If it is refused, or a step fails. The text says which side takes writes. It can be run again.
-    pub async fn switch(mut self, how: Switch) -> anyhow::Result<Switched> {
+    pub async fn switch(mut self, how: Switch, way_back: Option<WayBack<'_>>) -> anyhow::Result<Switched> {
         let mut paused_seconds = None;
         if self.exclude_others().await? != Stage::Switched {
             self.require_following()?;
             let mut brought = Positions::new();
-            let prepared = self.prepare(how, &mut brought).await;
-            self.resume_after(prepared).await?;
+            let prepared = async {
+                if let Some(way_back) = way_back {
+                    way_back.prepare(&self).await?;
+                }
+                self.prepare(how, &mut brought).await
+            };
+            self.resume_after(prepared.await).await?;
             narrate("stops the writes");
             let began = Instant::now();
             let drained = timeout(how.pause_max, self.drain(&mut brought)).await.unwrap_or_else(|_| {
                 Err(anyhow!("the cluster was not ready within --timeout; hint: look for lag in `synapsectl import status`, for a missing quorum in `synapsectl status`, and for a superuser's or a prepared transaction on the source"))
             });
+            let drained = drained.and_then(|()| way_back.map_or(Ok(()), |it| it.feed.create()));
             self.resume_after(drained).await?;
             let opened = Stage::Switched.enter(&self.target).await;
             opened.context("the sources are stopped, and the endpoints may be open; hint: run this again")?;
@@ -63,6 +70,9 @@ impl Import {
         narrate("the endpoints are open");
         let tidied = async {
             self.target.batch_execute("RESET synchronous_commit").await?;
+            if let Some((way_back, source)) = way_back.zip(self.sources.first()) {
+                way_back.subscribe(&self, source).await?;
+            }
             self.unsubscribe(Source::unpublish).await?;
             let drop = "BEGIN; SET LOCAL synapse.ddl = 'replicate'; DROP SCHEMA synapse_import CASCADE; COMMIT";
             anyhow::Ok(self.target.batch_execute(drop).await?)

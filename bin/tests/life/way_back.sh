@@ -1,0 +1,31 @@
+# The old server gets the cluster's writes after the switch, and takes the applications back.
+OLDEST=$NEW managed 9
+as_owner 9 "CREATE TABLE sale (id serial PRIMARY KEY, what text); CREATE TABLE note (line text); INSERT INTO sale (what) VALUES ('old');
+  ALTER TABLE sale ENABLE ROW LEVEL SECURITY"
+for i in 1 2; do server $i "$NEW"; done
+importing 1 9
+daemon 1 "${adopt[@]}" --confirm
+restart_when_asked 1
+ready 1
+join 2 1
+soon ctl 1 writer move --to n1
+switch() { ctl 1 import switch --confirm --way-back "host=127.0.0.1 port=$1"; }
+says 'nothing was switched*pg_create_subscription' switch "$(port 2 3)"
+sql 9 'GRANT pg_create_subscription TO admin'
+as_owner 9 "INSERT INTO sale (what) VALUES ('last')"
+
+# The feed keeps what is written until the address is right.
+says 'cannot subscribe*correct --way-back' switch "$(port 8)"
+soon ask "$(endpoint 2)" "INSERT INTO sale (what) VALUES ('first')"
+says "gets the cluster's writes" switch "$(port 2 3)"
+ask "$(endpoint 1)" "INSERT INTO sale (what) VALUES ('second'); DELETE FROM sale WHERE what = 'old'; INSERT INTO note VALUES ('a'); UPDATE note SET line = 'b'"
+rows="SELECT string_agg(what, ' ' ORDER BY id) || ' ' || (TABLE note) FROM sale"
+soon is 'last first second b' sql 9 "$rows"
+says 'read-only' as_owner 9 "INSERT INTO sale (what) VALUES ('refused')"
+soon says 'synapse_way_back*0.0 s*connected' ctl 2 feed list
+
+for i in 1 2; do stop $i; done
+import cancel --from "$(from 9)" --reopen --confirm
+as_owner 9 "INSERT INTO sale (what) VALUES ('back')"
+is 'last first second back b' sql 9 "$rows"
+is 0 sql 9 'SELECT count(*) FROM pg_subscription'
