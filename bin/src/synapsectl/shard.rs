@@ -1,5 +1,6 @@
 //! `shard`.
 
+mod homes;
 pub(crate) mod kinds;
 mod moving;
 mod rebalancing;
@@ -49,6 +50,9 @@ pub(crate) enum Shard {
     },
     /// Let rebalancing move the shard of a key again
     Unpin(rebalancing::Pin),
+    Home(homes::Home),
+    /// Show the home regions of shards, and which shards are not there
+    Homes,
     /// Stop rebalancing, undo the moves that are running, and wait until none is left
     Pause,
     /// Let rebalancing go on
@@ -68,6 +72,8 @@ impl Shard {
             Shard::Rebalance(command) => return command.run(reach, output).await,
             Shard::Pin { pin, to } => return pin.run(Some(to), reach, output).await,
             Shard::Unpin(pin) => return pin.run(None, reach, output).await,
+            Shard::Home(command) => return command.run(reach, output).await,
+            Shard::Homes => homes::list(reach, output)?,
             Shard::Pause => rebalancing::pause(true, reach, output).await?,
             Shard::Resume => rebalancing::pause(false, reach, output).await?,
             Shard::Cancel => moving::cancel(reach, output)?,

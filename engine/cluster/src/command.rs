@@ -154,6 +154,8 @@ pub enum Command {
 impl Command {
     /// The version of the commands that this program knows. All members must know a command before it is proposed.
     pub const VERSION: u16 = 6;
+    /// The version from which on members keep the homes of shards.
+    pub const HOMES: u16 = 6;
     /// The version from which on members know that a cell can begin again.
     pub const BEGIN_AGAIN: u16 = 6;
     /// The version from which on members know places without a range.

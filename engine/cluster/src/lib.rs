@@ -31,6 +31,8 @@ pub use command::{Command, Founding, Profile};
 pub use lease::{InvalidLeaseName, Lease, LeaseName, LeaseWatch, Tenure};
 pub use refusal::Refusal;
 pub use round::{Round, Stage};
-pub use state::{EndpointCertificate, Endpoints, Location, Loss, Reply, State, TurnCommit, TurnRecord};
+pub use state::{
+    EndpointCertificate, Endpoints, Homes, Location, Loss, Reply, Residency, State, TurnCommit, TurnRecord,
+};
 pub use token::{Token, TokenDigest};
 pub use trust::{Authority, Certified, Record, Secret, Trust};

@@ -1,6 +1,7 @@
 //! The state that the commands lead to.
 
 mod endpoints;
+mod homes;
 mod members;
 mod regions;
 mod turns;
@@ -15,6 +16,7 @@ use synapse_wal_types::Lsn;
 use crate::terms::Terms;
 use crate::{Authority, Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
 pub use endpoints::{EndpointCertificate, Endpoints};
+pub use homes::{Homes, Residency};
 pub use regions::{Location, Loss};
 pub use turns::{TurnCommit, TurnRecord};
 
@@ -121,6 +123,12 @@ impl State {
     pub fn settings_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let all = self.settings.iter();
         all.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+    }
+
+    /// The homes of shards, and whether these are there.
+    #[must_use]
+    pub const fn residency(&self) -> Residency<'_> {
+        Residency(self)
     }
 
     /// Authorities and certificates.

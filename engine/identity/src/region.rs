@@ -34,6 +34,12 @@ impl Region {
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
+    /// The same for one that may not be known, and then lies in none.
+    #[must_use]
+    pub fn has(&self, other: Option<&Region>) -> bool {
+        other.is_some_and(|other| self.contains(other))
+    }
+
     /// How many regions contain both. One that is not known is far from all.
     #[must_use]
     pub fn nearness(one: Option<&Region>, other: Option<&Region>) -> usize {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::{Command, Profile, Refusal, Reply as Agreed, State};
-use synapse_engine_identity::{CellName, NodeId, Origin};
+use synapse_engine_cluster::{Command, Location, Profile, Refusal, Reply as Agreed, State};
+use synapse_engine_identity::{CellName, NodeId, Origin, Region};
 use synapse_engine_metadata::{Error, Metadata, go_on_with};
 use synapse_engine_replication::MemberChange;
 
@@ -39,6 +39,12 @@ enum NotEntered {
         "{0} was the only node of cell {1}, which would end without it; hint: start it with its own data directory. If that is lost: synapsectl cell restore {1}"
     )]
     OnlyNode(NodeId, CellName),
+    #[error(
+        "cell {1} has shards whose home is {2}, and {0} is not there; hint: set [node] region if its machine is, or else add it to another cell"
+    )]
+    NotAtHome(NodeId, CellName, Region),
+    #[error("shards have homes, which the version of {0} would not keep; hint: upgrade it")]
+    WithoutHomes(NodeId),
     #[error("no majority agrees: {0}")]
     NoMajority(String),
     #[error("the members continue without its earlier incarnation")]
@@ -79,6 +85,7 @@ impl Membership {
                 let entrant = Entrant {
                     address: own_address(&self.shared.config),
                     commands: Command::VERSION,
+                    region: self.shared.config.node.region.clone(),
                 };
                 let question = if cell.is_main() {
                     Question::Enter(entrant)
@@ -129,6 +136,7 @@ impl Membership {
             commands: entrant.commands,
         };
         let steps = entry(&state, &self.post.linked(), (node, cell), profile)?;
+        let steps = keeping_homes(&state, steps, (node, cell), entrant.region)?;
         match log.propose(steps, LOG_TIMEOUT).await {
             Ok(replies) => {
                 let refusal = replies.into_iter().find_map(Agreed::refusal);
@@ -230,6 +238,32 @@ fn entry(
         }
     }
     Ok(remove.into_iter().chain([join, describe]).collect())
+}
+
+/// Refuses the steps if they would break a home. Otherwise they also locate the node, so that its cell stays in its region.
+fn keeping_homes(
+    state: &State,
+    mut steps: Vec<Command>,
+    (node, cell): (Origin, CellName),
+    region: Option<Region>,
+) -> Result<Vec<Command>, NotEntered> {
+    if state.residency().homes().is_empty() {
+        return Ok(steps);
+    }
+    let mut after = state.clone();
+    steps.iter().for_each(|step| drop(after.apply(step)));
+    if after.profile(node.node).is_some_and(|it| it.commands < Command::HOMES) {
+        return Err(NotEntered::WithoutHomes(node.node));
+    }
+    // A node that restores a cell has the rows already. `status` says if they are not at home.
+    let broken = state.residency().home_broken_by(cell, region.as_ref());
+    if let Some(home) = broken.filter(|_| !vacating::is_vacant(state, cell)) {
+        return Err(NotEntered::NotAtHome(node.node, cell, home));
+    }
+    // The member itself says whether it may write.
+    let location = region.map(|region| Location { region, writer: None });
+    steps.extend(after.relocate(node.node, location.as_ref()));
+    Ok(steps)
 }
 
 #[cfg(test)]

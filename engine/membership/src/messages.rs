@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{CellName, NodeId, Origin};
+use serde::{Deserialize, Deserializer, Serialize};
+use synapse_engine_identity::{CellName, NodeId, Origin, Region};
 use synapse_wal_types::Lsn;
 
 /// A question. Later versions of the program add some: a node that does not know one answers [`Reply::Unknown`].
@@ -68,6 +68,14 @@ pub(crate) struct Entrant {
     pub(crate) address: Option<String>,
     /// The version of the commands that it knows.
     pub(crate) commands: u16,
+    /// Where its machine is. Version 0.2.0 neither sends nor reads this last field.
+    #[serde(deserialize_with = "if_sent")]
+    pub(crate) region: Option<Region>,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "serde asks for this signature")]
+fn if_sent<'de, D: Deserializer<'de>>(rest: D) -> Result<Option<Region>, D::Error> {
+    Ok(Option::deserialize(rest).unwrap_or_default())
 }
 
 /// A node's place in the cluster, as the node itself knows it.

@@ -193,6 +193,12 @@ fn of_shards() -> Vec<Route> {
             moves::rebalancing,
         ),
         change(
+            "/v1/shards/home",
+            "Plans or stores the home region of shards",
+            moves::give_home,
+        ),
+        get("/v1/shards/homes", "The home regions of shards", moves::homes),
+        change(
             "/v1/cells/restore",
             "Removes the nodes of a lost cell, and makes the token that restores it",
             vacancies::vacate,

@@ -116,6 +116,8 @@ pub enum Error {
     Unserved(ShardSet),
     #[error("the move of shards {shards} was undone: {why}")]
     Undone { shards: ShardSet, why: String },
+    #[error("{0} runs an earlier version, which does not keep the homes of shards; hint: upgrade it")]
+    WithoutHomes(NodeId),
 
     // Distributed transactions.
     #[error("cell {0} does not answer: {1}")]

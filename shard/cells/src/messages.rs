@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_engine_membership::Subject;
 use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Recall, Request, ShardSet, SpareId, Want};
@@ -114,4 +114,6 @@ pub(crate) enum OfWriter {
     Model,
     /// `Usage`.
     Usage,
+    /// `Plan`, from `main`. With `true` and without an obstacle it stores this home or none, and begins.
+    Home(ShardSet, Option<Region>, bool),
 }

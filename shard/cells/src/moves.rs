@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::adding::Roster;
 use crate::error::Error;
+use crate::homes::Holdings;
 use crate::loans::borrower::CellBorrower;
 use crate::messages::OfWriter;
 use crate::moves::term::{StepError, Term};
@@ -48,11 +49,13 @@ struct Order {
 pub(crate) struct MoveRunner {
     term: Term,
     order: watch::Sender<Option<Order>>,
+    pub(crate) holdings: Holdings,
 }
 
 impl MoveRunner {
     pub(crate) fn new(node: Arc<Node>, tenure: Tenure, borrower: Arc<CellBorrower>) -> Self {
         MoveRunner {
+            holdings: Holdings::new(Arc::clone(&node)),
             term: Term::new(node, tenure, borrower),
             order: watch::Sender::default(),
         }
@@ -176,15 +179,21 @@ impl MoveRunner {
                 return Err(Error::Obstacle(difference));
             }
         }
+        let mut coming = None;
         if let Request::Begin(new) = request {
             self.require_room(new.shards).await?;
+            coming = Some(new.shards);
         }
         // The source adds the name of this cell.
         let reply = synapse_shard_map::answer(&self.term, request).await;
-        reply.map_err(|error| match error {
+        let reply = reply.map_err(|error| match error {
             StepError::Refused(why) => Error::Move(why),
             StepError::InCell(_, error) => *error,
-        })
+        })?;
+        if let Some(shards) = coming {
+            self.holdings.admit(shards).await?;
+        }
+        Ok(reply)
     }
 
     /// An undo would delete rows that are here already.

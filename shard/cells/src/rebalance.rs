@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_shard_map::{Shard, ShardSet};
 use synapse_wal_retry::{Failures, Schedule};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::adding::Roster;
 use crate::error::Error;
+use crate::homes;
 use crate::moves::plan::{self, Plan, PlannedMove};
 use crate::rebalance::balance::{Balance, BalanceChange, When};
 use crate::rebalance::settings::Balancer;
@@ -54,6 +55,35 @@ impl<'a> Rebalancer<'a> {
                 };
                 self.balancer.change(due).await?;
                 plan.begun = true;
+            }
+            Ok(plan)
+        })
+    }
+
+    /// The same for a home. To take one away needs no move, and so no other cell.
+    pub(crate) fn give_home(
+        self,
+        shards: ShardSet,
+        region: Option<Region>,
+        confirm: bool,
+    ) -> BoxFuture<'a, Result<Plan, Error>> {
+        Box::pin(async move {
+            let (mut settings, region) = (self.balancer.read().await?, region.as_ref());
+            let mut plan = match homes::change(&mut settings.homes, shards, region) {
+                Err(obstacle) => Plan::with_obstacle(obstacle.to_string()),
+                Ok(()) if region.is_none() => Plan::default(),
+                Ok(()) => self.plan_evenly(&settings, &self.roster.added(false).await?).await?,
+            };
+            if confirm && plan.obstacles.is_empty() {
+                // Another request may have given them a home since.
+                let mut changed = Ok(());
+                let store = |balance: &mut Balance| {
+                    changed = homes::change(&mut balance.homes, shards, region);
+                    balance.due |= changed.is_ok() && region.is_some();
+                };
+                self.balancer.change(store).await?;
+                plan.begun = changed.is_ok();
+                plan.obstacles.extend(changed.err().map(|it| it.to_string()));
             }
             Ok(plan)
         })
@@ -113,6 +143,7 @@ impl<'a> Rebalancer<'a> {
         let Ok(settings) = self.balancer.read().await else {
             return Ok(());
         };
+        self.balancer.publish_homes(&settings).await?;
         if settings.paused || !settings.due && settings.when != When::Load {
             return Ok(());
         }

@@ -82,7 +82,12 @@ impl Writing {
                 tokio::join!(self.policies.run(&self.node), self.borrower.run());
             }
         };
-        tokio::join!(self.moves.run(&self.roster), self.branches.run(), of_cell);
+        tokio::join!(
+            self.moves.run(&self.roster),
+            self.moves.holdings.run(),
+            self.branches.run(),
+            of_cell
+        );
     }
 
     pub(crate) async fn answer(
@@ -111,6 +116,9 @@ impl Writing {
             OfWriter::Add(cell, capacity, confirm) => Response::of(&roster.add(cell, capacity, confirm).await?),
             OfWriter::Rebalance(change, confirm) => {
                 Response::of(&self.rebalancer(writers).answer(change, confirm).await?)
+            }
+            OfWriter::Home(shards, region, confirm) => {
+                Response::of(&self.rebalancer(writers).give_home(shards, region, confirm).await?)
             }
             OfWriter::Pause(paused) => Response::of(&self.balancer.change(|balance| balance.paused = paused).await?),
             OfWriter::Rebalancing => Response::of(&self.balancer.rebalancing().await?),

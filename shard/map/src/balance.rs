@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 
 use crate::{Error, Move, Shard, ShardSet};
 
@@ -34,6 +34,10 @@ pub struct Layout {
     pub capacities: BTreeMap<CellName, u16>,
     /// Shards that belong in one cell, whatever they weigh.
     pub pins: BTreeMap<Shard, CellName>,
+    /// Shards that belong in the cells of one region.
+    pub homes: BTreeMap<Shard, Region>,
+    /// The narrowest region that has all nodes of a cell, if there is one.
+    pub regions: BTreeMap<CellName, Region>,
 }
 
 /// A move that has not begun.
@@ -51,7 +55,7 @@ impl Layout {
     /// The moves after which all cells are even, or no single shard helps. No shard moves twice, so they can run in any order.
     ///
     /// # Errors
-    /// [`Error::NoRoom`].
+    /// [`Error::NoRoom`], [`Error::NoRoomAtHome`] and [`Error::PinnedAway`].
     pub fn plan(&self) -> Result<Vec<Planned>, Error> {
         let is_used = |shard: &Shard| self.shards[shard.index()].1 != Usage::default();
         let used = ShardSet::from_iter(ShardSet::ALL.iter().filter(is_used));
@@ -75,6 +79,7 @@ impl Layout {
             capacity: (*capacity).into(),
         };
         let mut draft = Draft {
+            layout: self,
             owners: self.shards.map(|(cell, _)| cell),
             weights: self.weights(),
             loads: with_room.map(|(cell, capacity)| (*cell, load(capacity))).collect(),
@@ -87,19 +92,32 @@ impl Layout {
         }
         for (shard, cell) in &self.pins {
             self.capacities.get(cell).ok_or(Error::NoRoom(*shard))?;
+            if let Some(home) = self.home_outside(*shard, *cell) {
+                return Err(Error::PinnedAway(*shard, home.clone(), *cell));
+            }
             draft.put(*shard, *cell);
         }
         let mut free = Vec::from_iter(shards.iter().filter(|shard| !self.pins.contains_key(shard)));
         free.sort_by_key(|shard| Reverse(draft.weights[shard.index()]));
         for shard in &free {
-            if !draft.loads.contains_key(&draft.owners[shard.index()]) {
-                draft.put(*shard, draft.best_for(*shard).ok_or(Error::NoRoom(*shard))?);
+            let owner = draft.owners[shard.index()];
+            if !draft.loads.contains_key(&owner) || self.home_outside(*shard, owner).is_some() {
+                let no_room = || match self.homes.get(shard) {
+                    Some(home) => Error::NoRoomAtHome(*shard, home.clone()),
+                    None => Error::NoRoom(*shard),
+                };
+                draft.put(*shard, draft.best_for(*shard).ok_or_else(no_room)?);
             }
         }
         while let Some((shard, cell)) = draft.improvement(&free) {
             draft.put(shard, cell);
         }
         Ok(draft.owners)
+    }
+
+    /// The shard's home, if the cell does not lie in that.
+    fn home_outside(&self, shard: Shard, cell: CellName) -> Option<&Region> {
+        self.homes.get(&shard).filter(|home| !home.has(self.regions.get(&cell)))
     }
 
     /// Whether a cell that has a capacity is 20 % above its share of what such cells have.
@@ -165,14 +183,15 @@ impl Load {
     }
 }
 
-struct Draft {
+struct Draft<'a> {
+    layout: &'a Layout,
     owners: [CellName; Shard::COUNT],
     weights: [u128; Shard::COUNT],
     /// Of the cells that have a capacity.
     loads: BTreeMap<CellName, Load>,
 }
 
-impl Draft {
+impl Draft<'_> {
     fn put(&mut self, shard: Shard, cell: CellName) {
         let (before, weight) = (
             std::mem::replace(&mut self.owners[shard.index()], cell),
@@ -184,7 +203,12 @@ impl Draft {
 
     fn best_for(&self, shard: Shard) -> Option<CellName> {
         let halfway = |(_, load): &(&CellName, &Load)| load.level(2 * load.weight + self.weights[shard.index()]);
-        self.loads.iter().min_by_key(halfway).map(|(cell, _)| *cell)
+        let may_have = |(cell, _): &(&CellName, &Load)| self.layout.home_outside(shard, **cell).is_none();
+        self.loads
+            .iter()
+            .filter(may_have)
+            .min_by_key(halfway)
+            .map(|(cell, _)| *cell)
     }
 
     /// The shard that should leave the fullest cell that can give one. Each lowers the sum of weight² / capacity, so this ends.

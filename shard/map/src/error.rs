@@ -1,6 +1,6 @@
 //! Why shards cannot be named, planned or moved.
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 
 use crate::{Move, Shard, ShardSet};
 
@@ -37,4 +37,16 @@ pub enum Error {
     /// A plan has nowhere to put a shard.
     #[error("no cell can take shard {0}; hint: give a cell a capacity above 0, or pin the shard to a cell that exists")]
     NoRoom(Shard),
+    /// Nor one with this home.
+    #[error(
+        "shard {0} has its home in {1}, and no cell with a capacity has all its nodes there; hint: add such a cell, or set \
+         [node] region on the nodes of one"
+    )]
+    NoRoomAtHome(Shard, Region),
+    /// A pin and a home exclude each other.
+    #[error(
+        "shard {0} cannot have its home in {1} and a pin to cell {2}, whose nodes are not all there; hint: pin it to a cell \
+         in {1}, or to none"
+    )]
+    PinnedAway(Shard, Region, CellName),
 }

@@ -6,8 +6,8 @@ use anyhow::ensure;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
-use synapse_bin_console::Output;
 use synapse_bin_console::columns::{listed, row, table};
+use synapse_bin_console::{Output, narrate};
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_node::{Dsn, restore_cells};
 use synapse_engine_setup::{Promoted, Restored, RestoredCell};
@@ -49,6 +49,8 @@ pub(crate) struct Restore {
 struct Vacated {
     lost: Vec<String>,
     node: String,
+    #[serde(default)]
+    homes: Vec<String>,
     store: Option<String>,
     token: Option<String>,
     expires: Option<String>,
@@ -63,6 +65,11 @@ impl Restore {
                 Some(node) => ask(&reach.via(node)),
                 None => Err(error),
             })?;
+            for home in &it.homes {
+                narrate(&format!(
+                    "warning: cell {cell} has shards whose home is {home}; hint: restore it on a machine there, with --set node.region"
+                ));
+            }
             output.pass(&body, || it.text(cell, self.quiet))?;
             ensure!(it.token.is_some(), Failure::unconfirmed("no node was removed"));
             return Ok(());

@@ -16,7 +16,7 @@ use crate::api::Reach;
 use crate::cell::{doing, obstacles};
 use crate::exit::{Exit, Failure};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Progress is told at most so often.
 const TELL_INTERVAL: Duration = Duration::from_secs(2);
 

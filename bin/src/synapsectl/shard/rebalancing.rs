@@ -112,7 +112,7 @@ fn left_over(reach: &Reach, change: &Value) -> anyhow::Result<String> {
     Ok(cells.iter().filter_map(note).collect())
 }
 
-async fn until_even(reach: &Reach) -> anyhow::Result<()> {
+pub(super) async fn until_even(reach: &Reach) -> anyhow::Result<()> {
     let mut teller = Teller::new();
     loop {
         let asked = reach.ask::<Rebalancing>("/v1/shards/rebalancing");

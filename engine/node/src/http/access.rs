@@ -50,7 +50,7 @@ const OPEN: [&str; 5] = [
 ];
 /// The fields of requests that are recorded. Others may be a key or a row.
 const RECORDED: &str = "at capacity cell certificate change commit confirm force foreign_keys from full function id name node nodes \
-    paused policy publications replace_local rows scope shards stage table tables to txn";
+    paused policy publications region replace_local rows scope shards stage table tables to txn";
 /// The limit that axum's `Json` has too.
 const BODY_BYTES_MAX: usize = 2 << 20;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_identity::{CellName, NodeId, Region};
 use synapse_shard_cells::{
-    Audit, BalanceChange, Cell, CellPlan, Moves, OpenPart, Plan, Rebalancing, RestorePoint, Waits,
+    Audit, BalanceChange, Cell, CellPlan, Home, Moves, OpenPart, Plan, Rebalancing, RestorePoint, Waits,
 };
 use synapse_shard_twophase::{Decision, Id};
 
@@ -32,6 +32,19 @@ pub(crate) struct MoveRequest {
 pub(crate) struct RebalanceRequest {
     #[serde(default)]
     change: BalanceChange,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct HomeRequest {
+    /// Like `0-15,32`.
+    shards: String,
+    /// Null takes their home away. It cannot be left out.
+    #[serde(deserialize_with = "Option::deserialize")]
+    region: Option<Region>,
     /// Without it, or with an obstacle, nothing changes.
     #[serde(default)]
     confirm: bool,
@@ -188,6 +201,18 @@ pub(crate) async fn rebalance(daemon: Arc<Daemon>, request: RebalanceRequest) ->
         .await
         .map(Json)
         .map_err(Failure::unreachable)
+}
+
+pub(crate) async fn give_home(daemon: Arc<Daemon>, request: HomeRequest) -> Result<Json<Plan>, Failure> {
+    let shards = request.shards.parse().map_err(Failure::usage)?;
+    let plan = several(&daemon)
+        .await?
+        .give_home(shards, request.region, request.confirm);
+    plan.await.map(Json).map_err(Failure::unreachable)
+}
+
+pub(crate) async fn homes(daemon: Arc<Daemon>) -> Json<Vec<Home>> {
+    Json(daemon.moves.homes())
 }
 
 async fn several(daemon: &Daemon) -> Result<&Moves, Failure> {

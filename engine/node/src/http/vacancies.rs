@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_identity::{CellName, NodeId, Region};
 use synapse_engine_membership::vacate as make_room;
 
 use super::failure::Failure;
@@ -34,6 +34,8 @@ pub(crate) struct Vacated {
     lost: Vec<NodeId>,
     /// The name of the restored node.
     node: NodeId,
+    /// The homes of the cell's shards. That node has to be in all of them.
+    homes: Vec<Region>,
     /// The store in which this node has its archive.
     store: Option<String>,
     /// For `synapsed restore`. Null without `confirm`.
@@ -58,6 +60,7 @@ pub(crate) async fn vacate(daemon: Arc<Daemon>, request: VacateRequest) -> Resul
     Ok(Json(Vacated {
         lost,
         node,
+        homes: agreed.residency().homes_in(cell).into_iter().collect(),
         store: own.and_then(|it| Some(folder_of(&it, shared.me.node.as_str())?.0)),
         token: token.map(|it| it.to_string()),
         expires: expires.map(|it| humantime::format_rfc3339_seconds(it).to_string()),

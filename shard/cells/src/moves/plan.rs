@@ -9,6 +9,7 @@ use synapse_shard_map::{Move, Placement, ShardSet};
 use synapse_shard_tables::{ShardSize, Sizes};
 
 use crate::error::Error;
+use crate::homes;
 use crate::messages::OfWriter;
 use crate::moves::readiness::{Readiness, difference};
 use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, Writers, in_cell};
@@ -59,6 +60,8 @@ pub(crate) async fn plan(writers: &Writers, shards: ShardSet, target: CellName) 
     }
     let (to, _) = in_cell(target, writers.status(target).await)?;
     let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
+    let agreed = writers.node.membership.state().unwrap_or_default();
+    plan.obstacles.extend(homes::obstacle(&agreed, left, target));
     let mut silent = Vec::new();
     for source in writers.names().into_iter().filter(|cell| *cell != target) {
         match in_cell(source, writers.status(source).await) {

@@ -1,10 +1,11 @@
 //! What an operator asks about moves and rebalancing.
 
 use futures_util::future::{BoxFuture, join_all};
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_shard_map::ShardSet;
 
 use crate::error::Error;
+use crate::homes::{self, Home};
 use crate::messages::OfWriter;
 use crate::moves::plan::{self, Plan, PlannedMove};
 use crate::rebalance::balance::{BalanceChange, Rebalancing};
@@ -53,6 +54,38 @@ impl Moves {
             self.writers
                 .ask(CellName::MAIN, OfWriter::Rebalance(change, confirm), SCAN_TIMEOUT),
         )
+    }
+
+    /// The same for the home of some shards. `None` takes it away.
+    ///
+    /// # Errors
+    /// When a cell does not answer.
+    pub fn give_home(
+        &self,
+        shards: ShardSet,
+        region: Option<Region>,
+        confirm: bool,
+    ) -> BoxFuture<'_, Result<Plan, Error>> {
+        Box::pin(async move {
+            let agreed = self.writers.node.membership.latest().await?;
+            if let Some(old) = agreed.residency().member_without_homes().filter(|_| region.is_some()) {
+                return Ok(Plan::with_obstacle(Error::WithoutHomes(old).to_string()));
+            }
+            let question = OfWriter::Home(shards, region, confirm);
+            self.writers.ask(CellName::MAIN, question, SCAN_TIMEOUT).await
+        })
+    }
+
+    /// The homes, as this node knows them. It asks no other.
+    #[must_use]
+    pub fn homes(&self) -> Vec<Home> {
+        homes::list(&self.writers.node.membership.state().unwrap_or_default())
+    }
+
+    /// Which shards are not at home, and which member would not keep them there.
+    #[must_use]
+    pub fn warnings_of_homes(&self) -> Vec<String> {
+        homes::warnings(&self.writers.node.membership.state().unwrap_or_default())
     }
 
     /// Stops rebalancing and undoes the moves that can be undone, or lets it go on.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_cluster::Homes;
 use synapse_engine_identity::CellName;
 
 /// The capacity of a cell that has not been given one.
@@ -38,6 +39,9 @@ pub struct Balance {
     pub due: bool,
     /// Whether that waits for an operator.
     pub paused: bool,
+    /// They are stored with the rest, and are in no message: version 0.2.0 could not read that.
+    #[serde(skip)]
+    pub(crate) homes: Homes,
 }
 
 /// What is to be otherwise. The rest stays.
@@ -74,11 +78,37 @@ impl Default for Balance {
             pins: BTreeMap::new(),
             due: false,
             paused: false,
+            homes: Homes::new(),
         }
     }
 }
 
+/// The text in `synapse.balance`. Without homes it is that of version 0.2.0.
+#[derive(Serialize)]
+struct Stored<'a> {
+    #[serde(flatten)]
+    rest: &'a Balance,
+    #[serde(skip_serializing_if = "Homes::is_empty")]
+    homes: &'a Homes,
+}
+
+#[derive(Deserialize)]
+struct StoredHomes {
+    #[serde(default)]
+    homes: Homes,
+}
+
 impl Balance {
+    pub(crate) fn of_stored(text: &str) -> serde_json::Result<Self> {
+        let StoredHomes { homes } = serde_json::from_str(text)?;
+        serde_json::from_str(text).map(|rest| Balance { homes, ..rest })
+    }
+
+    pub(crate) fn stored(&self) -> serde_json::Result<String> {
+        let (rest, homes) = (self, &self.homes);
+        serde_json::to_string(&Stored { rest, homes })
+    }
+
     /// A cell's share of the shards is its capacity, divided by that of all.
     #[must_use]
     pub fn capacity(&self, cell: CellName) -> u16 {
@@ -108,5 +138,25 @@ impl BalanceChange {
     /// The cells that it names.
     pub fn cells(&self) -> impl Iterator<Item = CellName> {
         self.capacities.keys().chain(self.pins.values().flatten()).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synapse_engine_context::messages::encode;
+
+    use super::*;
+
+    #[test]
+    fn homes_are_stored_and_change_no_released_text_or_message() {
+        let released =
+            r#"{"when":"cells","overload_seconds":3600,"capacities":{},"pins":{"7":"b"},"due":false,"paused":false"#;
+        let [without, with] = ["}", r#","homes":{"7":"eu"}}"#].map(|end| {
+            let balance = Balance::of_stored(&format!("{released}{end}")).unwrap();
+            assert_eq!(balance.stored().unwrap(), format!("{released}{end}"));
+            balance
+        });
+        assert_eq!((without.homes.len(), with.homes.len()), (0, 1));
+        assert_eq!(encode(&with), encode(&without));
     }
 }

@@ -61,19 +61,39 @@ impl Balancer {
     pub(super) async fn read(&self) -> Result<Balance, Error> {
         let rows = self.node.rows(READ, &[]).await?;
         let settings = rows.first().map_or(Ok("{}"), |row| row.try_get(0))?;
-        serde_json::from_str(settings).map_err(Error::Balance)
+        Balance::of_stored(settings).map_err(Error::Balance)
     }
 
     pub(crate) async fn change(&self, change: impl FnOnce(&mut Balance)) -> Result<(), Error> {
         let _alone = self.changing.lock().await;
         let (mut settings, session) = (self.read().await?, self.node.session().await?);
         change(&mut settings);
-        let settings = serde_json::to_string(&settings).map_err(Error::value)?;
+        let text = settings.stored().map_err(Error::value)?;
         session.batch_execute("BEGIN").await?;
-        session.execute_typed(WRITE, &[(&settings, Type::TEXT)]).await?;
+        session.execute_typed(WRITE, &[(&text, Type::TEXT)]).await?;
         self.tenure.commit(&session).await?;
         self.state().failure = None;
         self.changed.notify_one();
+        self.put_homes(&settings).await
+    }
+
+    /// The metadata log lacks the homes after a restore, or if a writer has failed between its two steps.
+    pub(super) async fn publish_homes(&self, settings: &Balance) -> Result<(), Error> {
+        let agreed = self.node.membership.state().unwrap_or_default();
+        if agreed.residency().homes() == settings.homes {
+            return Ok(());
+        }
+        let _alone = self.changing.lock().await;
+        self.put_homes(&self.read().await?).await?;
+        self.state().failure = None;
+        Ok(())
+    }
+
+    async fn put_homes(&self, settings: &Balance) -> Result<(), Error> {
+        let agreed = self.node.membership.state().unwrap_or_default();
+        if let Some((name, value)) = agreed.residency().change_to_homes(&settings.homes) {
+            self.node.membership.put(&name, value.as_deref()).await?;
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_shard_map::{Layout, Placement, Planned, Shard, ShardSet, Usage};
 use synapse_shard_tables::{ShardSize, Sizes};
 
@@ -16,6 +16,7 @@ use crate::writers::{SCAN_TIMEOUT, Writers, in_cell};
 pub(super) struct Survey {
     pub(super) placements: Vec<Placement>,
     served: BTreeMap<Shard, (CellName, ShardSize)>,
+    regions: BTreeMap<CellName, Region>,
 }
 
 impl Survey {
@@ -31,7 +32,15 @@ impl Survey {
             );
             placements.push(placement);
         }
-        Ok(Survey { placements, served })
+        let agreed = writers.node.membership.state().unwrap_or_default();
+        let regions = cells
+            .iter()
+            .filter_map(|cell| Some((*cell, agreed.residency().region_of(*cell)?)));
+        Ok(Survey {
+            placements,
+            served,
+            regions: regions.collect(),
+        })
     }
 
     pub(super) fn layout(&self, settings: &Balance, load: &[u64]) -> Result<Layout, Error> {
@@ -62,6 +71,8 @@ impl Survey {
                 .iter()
                 .map(|(shard, cell)| (Shard(*shard), *cell))
                 .collect(),
+            homes: (settings.homes.iter().map(|(shard, home)| (Shard(*shard), home.clone()))).collect(),
+            regions: self.regions.clone(),
         })
     }
 

@@ -11,7 +11,7 @@ fn origin(name: &str) -> Origin {
 
 /// Each word is `NODE`, `NODE:REGION` or `NODE:REGION:HOW`. `HOW` is a quorum's size, `never` or `drained`. Nodes that begin with
 /// `n` are of `main`, and others of the cell of their letter.
-fn cluster(nodes: &str) -> State {
+pub(in crate::state) fn cluster(nodes: &str) -> State {
     let profile = Profile {
         address: String::new(),
         commands: Command::VERSION,
