@@ -162,3 +162,8 @@ fn debezium_gets_each_row_of_an_outbox_through_a_failover_and_a_move() {
 fn an_imported_server_follows_the_cluster_and_takes_the_applications_back() {
     tell(9800, &[PATIENT, SOURCE, include_str!("way_back.sh")]);
 }
+
+#[test]
+fn a_tenant_with_a_home_is_in_no_file_of_another_region_and_homes_outlast_a_restore() {
+    tell(9600, &[PATIENT, DIRECTORY, BANK, include_str!("homes.sh")]);
+}

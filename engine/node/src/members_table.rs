@@ -1,11 +1,11 @@
-//! Keeps `synapse.members` and `synapse.lags` true, for those who ask in SQL. They are written only when something has changed, so that
-//! an idle cluster writes nothing.
+//! Keeps `synapse.members`, `synapse.lags` and `synapse.shards_at_home` true, for those who ask in SQL. They are written only when
+//! something has changed, so that an idle cluster writes nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use serde_json::json;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::idle::next_tick;
@@ -42,13 +42,29 @@ const WRITE_LAGS: &str = "
          gone AS (DELETE FROM synapse.lags WHERE node NOT IN (SELECT node FROM now))
     INSERT INTO synapse.lags TABLE now ON CONFLICT (node) DO UPDATE SET is_writer = excluded.is_writer, lag_bytes = excluded.lag_bytes";
 
+const WRITE_HOMES: &str = "
+    WITH now AS (SELECT key::integer AS shard, value FROM jsonb_each_text($1::text::jsonb)),
+         gone AS (DELETE FROM synapse.shards_at_home WHERE shard NOT IN (SELECT shard FROM now))
+    INSERT INTO synapse.shards_at_home TABLE now ON CONFLICT (shard) DO UPDATE SET home = excluded.home";
+
 /// Writes until the daemon stops.
 pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     let members = keep(&daemon, ("synapse.members", WRITE), POLL_INTERVAL, || {
         rows(&daemon.membership.view())
     });
     let lags = keep(&daemon, ("synapse.lags", WRITE_LAGS), LAGS_INTERVAL, || lags(&daemon));
-    daemon.shared.shutdown.run_until_cancelled(join(members, lags)).await;
+    let homes = async {
+        while !daemon.moves.has_cells() {
+            next_tick(POLL_INTERVAL).await;
+        }
+        let at_home = || json!(daemon.membership.state().unwrap_or_default().residency().at_home()).to_string();
+        keep(&daemon, ("synapse.shards_at_home", WRITE_HOMES), POLL_INTERVAL, at_home).await;
+    };
+    daemon
+        .shared
+        .shutdown
+        .run_until_cancelled(join3(members, lags, homes))
+        .await;
     Ok(())
 }
 

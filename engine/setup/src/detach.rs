@@ -16,6 +16,11 @@ const WIDEN: &str = "DO $$ BEGIN IF to_regproc('synapse.widen_publications') IS 
 /// A join that was given up leaves OIDs reserved.
 const FREE_OIDS: &str =
     "DO $$ BEGIN IF to_regproc('synapse.adopt_oids') IS NOT NULL THEN PERFORM synapse.adopt_oids(NULL); END IF; END $$";
+/// A domain whose default draws keys would go with the schema, and take its columns along.
+const FREE_DOMAINS: &str = "DO $$ DECLARE v_domain regtype; BEGIN \
+    FOR v_domain IN SELECT objid FROM pg_depend JOIN pg_proc p ON (p.tableoid, p.oid) = (refclassid, refobjid) \
+        WHERE classid = 'pg_type'::regclass AND pronamespace = to_regnamespace('synapse') AND proname IN ('new_key', 'new_uuid') \
+    LOOP EXECUTE format('ALTER DOMAIN %s DROP DEFAULT', v_domain); END LOOP; END $$";
 
 /// What [`detach`] removes.
 #[derive(Debug, Clone)]
@@ -84,7 +89,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
     run(
         client,
         "drop schema synapse",
-        &[WIDEN, FREE_OIDS, "DROP SCHEMA IF EXISTS synapse CASCADE"],
+        &[WIDEN, FREE_OIDS, FREE_DOMAINS, "DROP SCHEMA IF EXISTS synapse CASCADE"],
     )
     .await?;
     tracing::info!(

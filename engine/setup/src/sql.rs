@@ -60,7 +60,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 36] = [
+const SHARDS: [&str; 37] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -97,6 +97,7 @@ const SHARDS: [&str; 36] = [
     include_str!("../sql/shard/ids.sql"),
     include_str!("../sql/shard/order.sql"),
     include_str!("../sql/shard/locks.sql"),
+    include_str!("../sql/shard/homes.sql"),
 ];
 /// The change feed.
 const FEED: &str = include_str!("../sql/feed.sql");

@@ -174,6 +174,7 @@ impl Judge<'_> {
             ("set_config", _) => self.set_config(call, setting(call)),
             ("pg_export_snapshot", _) => self.leaves([SessionEffect::SharesSnapshot], Effect::Local),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
+            ("new_key" | "new_uuid", _) if is_ours => Effect::Read,
             _ if is_advisory && name.contains("_xact_") => Effect::Local,
             _ if is_advisory && name.contains("_unlock") => {
                 self.leaves([SessionEffect::Unpins, SessionEffect::Unlocks], Effect::Local)

@@ -35,6 +35,8 @@ fn only_what_surely_reads_is_a_read() {
         ("SELECT FROM audited", Write),
         ("SELECT FROM t ORDER BY (SELECT mine())", Write),
         ("SELECT nextval('s')", Write),
+        ("SELECT synapse.new_key('eu'), synapse.new_uuid('eu')", Read),
+        ("SELECT new_key('eu')", Write),
         ("SELECT FROM (SELECT FROM t FOR SHARE) s", Write),
         ("WITH d AS (DELETE FROM t RETURNING WITH (OLD AS o) o.a) TABLE d", Write),
         (

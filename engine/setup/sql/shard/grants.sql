@@ -40,6 +40,7 @@ GRANT EXECUTE ON FUNCTION synapse.begin_spool, synapse.spool_row, synapse.flush_
     synapse.require_spool_rights TO PUBLIC;
 GRANT SELECT ON synapse.last_value, synapse.pg_replication_slots TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.pg_current_wal_lsn TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.shards_in, synapse.new_key, synapse.new_uuid TO PUBLIC;
 GRANT INSERT ON synapse.firing TO PUBLIC;
 -- Those of write_copies(). A list of rights would name a wrapper's owner, who may be gone.
 UPDATE pg_catalog.pg_proc SET proacl = NULL
