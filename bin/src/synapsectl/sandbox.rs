@@ -1,10 +1,11 @@
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use synapse_bin_console::{Output, narrate};
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_engine_sandbox as library;
 use synapse_engine_sandbox::{BASE_PORT_DEFAULT, NodeRecord, PgBin, Record, StatementResult, run_sql};
 
@@ -47,6 +48,13 @@ pub(crate) enum Sandbox {
     Kill(OneNode),
     /// Run SQL on one node or on all
     Sql(Sql),
+    /// Run the proxies of `up --round-trip`
+    #[command(hide = true)]
+    Delay {
+        /// The cluster's directory
+        #[arg(long)]
+        dir: PathBuf,
+    },
 }
 
 /// Options of `up`.
@@ -76,6 +84,12 @@ pub(crate) struct Up {
     /// Give each node an endpoint with quorum commit: writer port at + 3, reader port at + 4. KEYS is like 'pool-size = 5, split = true'
     #[arg(long, value_name = "KEYS", num_args = 0..=1, default_missing_value = "")]
     endpoint: Option<String>,
+    /// The regions that the nodes get in turn, like us,eu,ap
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    regions: Vec<Region>,
+    /// Delay the links between regions by this round trip, like 80ms. It takes the ports + 5 and + 6
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    round_trip: Option<Duration>,
     /// The daemon; by default synapsed beside this program
     #[arg(long)]
     synapsed: Option<PathBuf>,
@@ -154,13 +168,17 @@ impl Sandbox {
             Sandbox::Start(one) => one.open()?.start(&one.node, one.what.into(), &narrate).await?,
             Sandbox::Kill(one) => one.open()?.kill(&one.node, one.what.into(), &narrate).await?,
             Sandbox::Sql(sql) => sql.run(output).await?,
+            Sandbox::Delay { dir } => match library::delay(&dir).await? {},
         }
         Ok(Exit::Done)
     }
 }
 
 fn addresses(record: &Record) -> String {
-    let nodes = record.nodes.iter().map(|node| format!("{}  {}\n", node.name, node.dsn));
+    let nodes = record.nodes.iter().map(|node| {
+        let region = record.region_of(node).map(|region| format!("  # {region}"));
+        format!("{}  {}{}\n", node.name, node.dsn, region.unwrap_or_default())
+    });
     let endpoint = record
         .endpoint
         .iter()
@@ -228,6 +246,10 @@ impl From<Up> for library::Options {
             synapsed: up.synapsed,
             schema_changes: up.schema_changes,
             endpoint: up.endpoint.or_else(|| (up.cells > 1).then(String::new)),
+            regions: library::Regions {
+                names: up.regions,
+                round_trip: up.round_trip,
+            },
             ..library::Options::new(up.dir)
         }
     }

@@ -24,9 +24,6 @@ mod own_statements;
 mod prepared;
 mod presets;
 mod protocol;
-#[path = "../faults_on_postgres/proxy.rs"]
-#[expect(dead_code, reason = "other tests use the rest of it")]
-mod proxy;
 mod quorum;
 mod raw;
 mod read_laws;

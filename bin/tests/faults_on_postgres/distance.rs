@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use synapse_engine_sandbox::Wire;
 use tokio::process::Command;
 
 use crate::applications::start;
 use crate::cluster::What;
 use crate::network::Network;
 
-const ROUND_TRIP: Duration = Duration::from_millis(300);
+const WIRE: Wire = Wire {
+    round_trip: Duration::from_millis(300),
+    bytes_per_second: None,
+};
 
 #[tokio::test]
 async fn distant_nodes_change_the_schema_move_the_writer_and_fail_over() {
@@ -16,7 +20,7 @@ async fn distant_nodes_change_the_schema_move_the_writer_and_fail_over() {
     let mut cluster = start(Some(keys), "CREATE TABLE t (id int PRIMARY KEY)").await;
     let network = Network::of(&mut cluster).await;
     for link in network.links() {
-        link.delay(ROUND_TRIP / 2);
+        link.delay(WIRE);
     }
     cluster.settle().await;
     let [writer, ..] = &cluster.writer_first().await;

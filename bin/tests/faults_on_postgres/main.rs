@@ -27,5 +27,4 @@ mod network;
 mod older_copy;
 mod ordinary_user;
 mod outages;
-mod proxy;
 mod timeouts;

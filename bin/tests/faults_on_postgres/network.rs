@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use synapse_engine_sandbox::{Proxy, Way};
+
 use crate::cluster::Cluster;
-use crate::proxy::{Proxy, Way};
 
 /// Nothing listens there.
 const NOWHERE: &str = "127.0.0.1:1";
@@ -28,7 +29,7 @@ impl Network {
             let mut changes = vec![(own.clone(), moved(&own))];
             for peer in cluster.names().into_iter().filter(|peer| *peer != node) {
                 let link = cluster.node(&peer).link.clone();
-                let proxy = Proxy::start(moved(&link)).await;
+                let proxy = Proxy::start(0, moved(&link), None).await.unwrap();
                 changes.push((link, proxy.address.to_string()));
                 links.insert((node.clone(), peer), proxy);
             }

@@ -18,9 +18,6 @@ mod faults;
 mod on_postgres;
 mod paths;
 mod points;
-#[path = "../faults_on_postgres/proxy.rs"]
-#[expect(dead_code, reason = "other tests use the rest of it")]
-mod proxy;
 mod round;
 mod settings;
 mod stage;

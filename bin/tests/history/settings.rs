@@ -18,6 +18,8 @@ pub(crate) struct Settings {
     /// Of each cell.
     pub(crate) nodes: usize,
     pub(crate) cells: usize,
+    /// The nodes of each cell get them in turn. One means that none is named.
+    pub(crate) regions: usize,
     pub(crate) quorum: String,
     pub(crate) major: &'static str,
     /// Clients begin about so many transactions a second, if the cluster keeps up.
@@ -44,6 +46,7 @@ impl Settings {
             seed: variable("SEED").unwrap_or(1),
             nodes: variable("NODES").unwrap_or(3),
             cells: variable("CELLS").unwrap_or(1),
+            regions: variable("REGIONS").unwrap_or(1),
             quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
             major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
             rate: variable("RATE").unwrap_or(50),
@@ -59,6 +62,7 @@ impl Settings {
             settings.cells == 1 || (2..=3).contains(&settings.cells) && settings.nodes == 3,
             "CELLS is 1, or else 2 or 3 with NODES=3"
         );
+        assert!([1, 3].contains(&settings.regions), "REGIONS is 1 or 3");
         assert!(
             ["durable", "applied"].contains(&&*settings.quorum),
             "QUORUM is durable or applied"
@@ -89,6 +93,7 @@ impl fmt::Display for Settings {
             seed,
             nodes,
             cells,
+            regions,
             quorum,
             major,
             rate,
@@ -104,7 +109,7 @@ impl fmt::Display for Settings {
         let minutes = duration.as_secs_f64() / 60.0;
         write!(
             out,
-            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults} RESTORES={restores}"
+            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} REGIONS={regions} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults} RESTORES={restores}"
         )
     }
 }

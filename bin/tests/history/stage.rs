@@ -16,6 +16,7 @@ use crate::faketime;
 use crate::faults::disks::Disks;
 use crate::faults::links::Links;
 use crate::faults::plan::Fault;
+use crate::faults::regions;
 use crate::points;
 use crate::settings::Settings;
 use crate::workloads::session::{Endpoint, Port, Rows, Session};
@@ -69,7 +70,7 @@ impl Stage {
                 disks.mount(&cluster, &node);
             }
         }
-        let links = Links::lay(&cluster).await;
+        let links = Links::lay(&cluster, regions::of_nodes(settings)).await;
         if cells.len() > 1 {
             cells.iter().for_each(|cell| points::configure(&cluster, cell));
         }
@@ -180,7 +181,7 @@ fn programs(settings: &Settings, dir: &Path) -> Programs {
         servers: nodes.map(|node| (node.clone(), server(settings, dir, &node))).collect(),
         synapsed: faketime::faked_synapsed(dir),
         schema_changes: None,
-        endpoint: Some(format!("quorum = '{}'", settings.quorum)),
+        endpoint: Some(format!("quorum = '{}'{}", settings.quorum, regions::keys(settings))),
     }
 }
 

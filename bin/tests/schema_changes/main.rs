@@ -13,9 +13,6 @@ mod modes;
 #[path = "../faults_on_postgres/network.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod network;
-#[path = "../faults_on_postgres/proxy.rs"]
-#[expect(dead_code, reason = "other tests use the rest of it")]
-mod proxy;
 mod rights;
 mod shards;
 mod statements;

@@ -119,7 +119,10 @@ impl Sandbox {
         let database = self.node(self.record.node(name)?).prepare().await?;
         self.launch_postgres(name)?;
         self.wait_for_postgres(name, database).await?;
-        let others_run = !self.record.node(name)?.cell.is_main() || self.restart_others(name, narrate).await?;
+        self.restart_delay().await?;
+        // With a delay, the addresses in the metadata log lead nowhere.
+        let is_found = !self.record.node(name)?.cell.is_main() && self.record.regions.round_trip.is_none();
+        let others_run = is_found || self.restart_others(name, narrate).await?;
         self.launch_engine(name)?;
         self.wait_for_engine(name, if others_run { Health::Joins } else { Health::Lives })
             .await
@@ -129,6 +132,7 @@ impl Sandbox {
         self.node(self.record.node(name)?).stop_or_kill().await?;
         self.record.nodes.retain(|node| node.name != name);
         self.save()?;
+        self.restart_delay().await?;
         let node_dir = self.dir.join(name);
         if node_dir.is_dir() {
             std::fs::remove_dir_all(&node_dir).map_err(Error::io("remove", &node_dir))?;

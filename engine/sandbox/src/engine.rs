@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, Region};
 use synapse_wal_retry::Schedule;
 use tokio::process::Command;
 
@@ -157,6 +157,7 @@ pub(crate) struct NodeSection<'a> {
     pub(crate) data_dir: &'a Path,
     #[serde(skip_serializing_if = "CellName::is_main")]
     pub(crate) cell: CellName,
+    pub(crate) region: Option<&'a Region>,
 }
 
 #[derive(Serialize)]
@@ -168,7 +169,8 @@ pub(crate) struct PostgresSection {
 pub(crate) struct ClusterSection<'a> {
     pub(crate) name: &'a str,
     pub(crate) listen: &'a str,
-    pub(crate) join: Vec<&'a str>,
+    pub(crate) advertise: Option<String>,
+    pub(crate) join: Vec<String>,
 }
 
 #[derive(Serialize)]

@@ -51,6 +51,7 @@ impl<'a> Node<'a> {
                 name: &node.name,
                 data_dir: &self.dir().join("data"),
                 cell: node.cell,
+                region: sandbox.region_of(node),
             },
             postgres: PostgresSection {
                 dsn: socket_dsn(
@@ -63,7 +64,8 @@ impl<'a> Node<'a> {
             cluster: ClusterSection {
                 name: &sandbox.cluster,
                 listen: &node.link,
-                join: peers.map(|peer| peer.link.as_str()).collect(),
+                advertise: sandbox.advertised(node),
+                join: peers.map(|peer| sandbox.way(node, peer)).collect(),
             },
             api: ApiSection {
                 listen: node.api.trim_start_matches("http://"),

@@ -17,7 +17,7 @@ use crate::owner::Owner;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process. Its start time distinguishes it from a later one with the same id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ProcessId {
     /// The system's id.
     pub(crate) pid: i32,

@@ -8,6 +8,7 @@ use synapse_engine_identity::CellName;
 use crate::error::{Error, Result};
 use crate::owner::Owner;
 use crate::process::ProcessId;
+use crate::regions::Regions;
 use crate::servers::Server;
 
 /// The name of the file in the sandbox's directory.
@@ -33,6 +34,12 @@ pub struct Record {
     /// Further keys of `[endpoint]`, if the nodes have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
+    /// Where the nodes are.
+    #[serde(default, skip_serializing_if = "Regions::is_empty")]
+    pub regions: Regions,
+    /// The process that puts a delay between the regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) delay: Option<ProcessId>,
     /// In the order of their ports.
     pub nodes: Vec<NodeRecord>,
 }

@@ -56,6 +56,7 @@ impl Sandbox {
         if keep_data {
             self.stop_all().await?;
         } else {
+            self.stop_delay().await?;
             let nodes = self.record.nodes.iter().map(|record| self.node(record));
             for outcome in join_all(nodes.map(Node::kill)).await {
                 outcome?;
@@ -76,6 +77,7 @@ impl Sandbox {
         for outcome in join_all(stops).await {
             outcome?;
         }
+        self.stop_delay().await?;
         for node in &mut self.record.nodes {
             node.set_engine(None);
             node.set_postgres(None);

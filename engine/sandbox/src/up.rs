@@ -16,6 +16,7 @@ use crate::files;
 use crate::owner::Owner;
 use crate::ports::{BASE_PORT_DEFAULT, NodePorts, PortPlan};
 use crate::record::{NodeRecord, Record};
+use crate::regions::Regions;
 use crate::role;
 use crate::sandbox::{Lock, Sandbox};
 use crate::servers::{PgBin, Server};
@@ -48,6 +49,8 @@ pub struct Options {
     pub schema_changes: Option<String>,
     /// Gives each node an endpoint with quorum commit, and with these further keys: `a = 1, b = 2`.
     pub endpoint: Option<String>,
+    /// Where the nodes are.
+    pub regions: Regions,
     /// Whether the demo makes the sandbox.
     pub demo: bool,
     /// A directory that keeps data directories for each version: as initdb makes them, and with the daemon's objects.
@@ -70,6 +73,7 @@ impl Options {
             synapsed: None,
             schema_changes: None,
             endpoint: None,
+            regions: Regions::default(),
             demo: false,
             initialized: None,
         }
@@ -176,6 +180,7 @@ impl Sandbox {
         )
         .await?;
         narrate("starting synapsed");
+        self.restart_delay().await?;
         for name in &names {
             self.launch_engine(name)?;
         }
@@ -202,6 +207,7 @@ impl Sandbox {
 fn fresh(dir: &Path, options: &Options) -> Result<Record> {
     let plan = PortPlan::new(options.base_port, options.nodes)?;
     check_database(&options.database)?;
+    options.regions.check()?;
     match fs::read_dir(dir).map(|mut entries| entries.next().is_some()) {
         Ok(true) => {
             let what = format!("{} is not empty and holds no sandbox", dir.display());
@@ -227,6 +233,8 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         demo: options.demo,
         endpoint: options.endpoint.clone(),
         schema_changes: options.schema_changes.clone(),
+        regions: options.regions.clone(),
+        delay: None,
         nodes: names.iter().enumerate().map(node).collect::<Result<_>>()?,
     })
 }

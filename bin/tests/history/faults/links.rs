@@ -3,21 +3,24 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use synapse_engine_sandbox::{Proxy, Way};
 use tokio::net::TcpSocket;
 
+use super::regions::WIRE;
 use crate::cluster::Cluster;
-use crate::proxy::{Proxy, Way};
 
 pub(crate) struct Links {
     /// By the node that connects, and the node that it connects to.
     proxies: BTreeMap<(String, String), Proxy>,
+    /// By the nodes. It is empty without regions.
+    pub(super) regions: BTreeMap<String, &'static str>,
     /// All nodes advertise this port, which refuses connections. Else they would find a way around the proxies.
     _dead_end: TcpSocket,
 }
 
 impl Links {
     /// Rewrites the configurations of daemons that are down.
-    pub(crate) async fn lay(cluster: &Cluster) -> Links {
+    pub(crate) async fn lay(cluster: &Cluster, regions: BTreeMap<String, &'static str>) -> Links {
         let dead_end = TcpSocket::new_v4().unwrap();
         dead_end.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         // The members remember each other's earlier addresses, so each listens on another one.
@@ -26,7 +29,8 @@ impl Links {
         for node in cluster.names() {
             let mut join = Vec::new();
             for peer in cluster.names().into_iter().filter(|peer| *peer != node) {
-                let proxy = Proxy::start(moved(&peer)).await;
+                let wire = (regions.get(&node) != regions.get(&peer)).then_some(WIRE);
+                let proxy = Proxy::start(0, moved(&peer), wire).await.unwrap();
                 join.push(proxy.address.to_string());
                 proxies.insert((node.clone(), peer), proxy);
             }
@@ -40,10 +44,15 @@ impl Links {
                 ),
                 ("join".to_owned(), toml::Value::from(join)),
             ]);
+            let region = regions
+                .get(&node)
+                .map(|it| ("region".to_owned(), toml::Value::from(*it)));
+            config["node"].as_table_mut().unwrap().extend(region);
             fs::write(path, config.to_string()).unwrap();
         }
         Links {
             proxies,
+            regions,
             _dead_end: dead_end,
         }
     }

@@ -6,6 +6,7 @@ mod operator;
 pub(crate) mod plan;
 mod power;
 mod processes;
+pub(crate) mod regions;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -72,7 +73,9 @@ impl Faults<'_> {
     /// Follows the plan for the time of a round. Fails if the cluster does not recover where it has to.
     pub(crate) async fn run(&mut self, settings: &Settings) -> Result<(), String> {
         let end = Instant::now() + settings.duration;
-        for strike in plan::plan(settings.seed, &settings.faults, settings.nodes, settings.cells) {
+        let mut faults = settings.faults.clone();
+        faults.retain(|fault| *fault != Fault::Region || settings.regions > 1);
+        for strike in plan::plan(settings.seed, &faults, settings.nodes, settings.cells) {
             self.tend_until(end.min(Instant::now() + strike.after)).await;
             if Instant::now() >= end {
                 break;
@@ -115,15 +118,16 @@ impl Faults<'_> {
             heads,
             ..
         } = strike;
-        if fault == Fault::Leave || (fault == Fault::Drain && !self.absence.is_empty()) {
+        if [Fault::Leave, Fault::Region].contains(&fault) || (fault == Fault::Drain && !self.absence.is_empty()) {
             self.recover().await?;
         }
         let (node, peers) = self.aim(strike).await;
         let peer = peers[strike.peer - 1].clone();
-        self.diary.note(&format!(
-            "{} of {node} for {lasts:.1?} ({what:?}, with {peer})",
-            fault.name()
-        ));
+        if fault != Fault::Region {
+            let name = fault.name();
+            self.diary
+                .note(&format!("{name} of {node} for {lasts:.1?} ({what:?}, with {peer})"));
+        }
         *self.struck.entry(fault).or_default() += 1;
         let operator = Operator {
             node: self.stage.ctl(&node),
@@ -146,6 +150,7 @@ impl Faults<'_> {
             Fault::Freeze => Harm::Frozen(processes::freeze(cluster, &node, what)),
             Fault::PowerLoss => self.lose_power(&node).await,
             Fault::Cut | Fault::OneWay => self.cut(strike, &node, &peers),
+            Fault::Region => Harm::Cut(regions::cut_off(self.stage, self.struck[&fault], self.diary).await?),
             Fault::FullDisk => {
                 disks::fill(cluster, &node, what);
                 Harm::Full(what)

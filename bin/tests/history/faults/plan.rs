@@ -32,10 +32,12 @@ pub(crate) enum Fault {
     Step,
     /// With cells: `main` decides no commit, so parts stay prepared while shards move.
     Stall,
+    /// With regions: the next one is cut off, until the others write again and a little longer.
+    Region,
 }
 
 /// The faults, by their names in `FAULTS`.
-pub(crate) const FAULTS: [(&str, Fault); 13] = [
+pub(crate) const FAULTS: [(&str, Fault); 14] = [
     ("kill", Fault::Kill),
     ("stop", Fault::Stop),
     ("freeze", Fault::Freeze),
@@ -49,6 +51,7 @@ pub(crate) const FAULTS: [(&str, Fault); 13] = [
     ("leave", Fault::Leave),
     ("step", Fault::Step),
     ("stall", Fault::Stall),
+    ("region", Fault::Region),
 ];
 
 impl Fault {

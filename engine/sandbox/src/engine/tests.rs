@@ -5,6 +5,7 @@ fn the_configuration_has_the_documented_keys() {
     let configuration = Configuration {
         node: NodeSection {
             cell: CellName::MAIN,
+            region: None,
             name: "n1",
             data_dir: Path::new("/d/n1/data"),
         },
@@ -14,7 +15,8 @@ fn the_configuration_has_the_documented_keys() {
         cluster: ClusterSection {
             name: "sandbox",
             listen: "127.0.0.1:7401",
-            join: vec!["127.0.0.1:7411"],
+            advertise: None,
+            join: vec!["127.0.0.1:7411".to_owned()],
         },
         api: ApiSection {
             listen: "127.0.0.1:7402",
