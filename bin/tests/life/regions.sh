@@ -36,7 +36,7 @@ for i in 1 2 3; do
 done
 
 # The writer's region is away. No table can change until its node is evicted.
-says 'n3 does not count as failed' ctl 1 node evict n3 --confirm
+says 'n3 does not count as failed*try again' ctl 1 node evict n3 --confirm
 says 'no member' ctl 1 node evict n9 --confirm
 kill -9 "${daemons[3]}"
 bin3/pg_ctl --pgdata=pg3 --mode=immediate --silent stop

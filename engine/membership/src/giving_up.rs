@@ -77,7 +77,10 @@ impl Membership {
             // Only a successor can tell which of a writer's last commits stand.
             let writers = [self.writer_of(cell), state.terms(cell).open().map(|it| it.writer)];
             let why = if !away.contains(&node) {
-                format!("{node} does not count as failed; hint: `synapsectl node remove` takes out a node that runs")
+                format!(
+                    "{node} does not count as failed; hint: if it has only just failed, try again in a few seconds. Only a \
+                     node that runs needs `synapsectl node remove`"
+                )
             } else if !may_give_up(state.members(cell), answers) {
                 format!(
                     "no majority of cell {cell} answers, so {node} may have commits that the others lack; hint: if it is lost \
