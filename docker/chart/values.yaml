@@ -56,4 +56,6 @@ nodeSelector: {}
 tolerations: []
 # Empty: the nodes of a cell prefer different regions, zones and machines.
 affinity: {}
+# The label of a pod that names its node's region, like topology.kubernetes.io/zone. Empty: the nodes have no region.
+regionLabel: ""
 podAnnotations: {}

@@ -105,6 +105,15 @@ class Chart(unittest.TestCase):
         terms = spec["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
         self.assertEqual([it["podAffinityTerm"]["topologyKey"].split("/")[1] for it in terms], ["region", "zone", "hostname"])
 
+    def test_a_label_of_its_pod_gives_a_node_its_region(self):
+        self.assertNotIn("SYNAPSE_REGION", str(render()))
+        parts = render(regionLabel="topology.kubernetes.io/zone")
+        for part in parts:
+            kubernetes_validate.validate(part, "1.34", strict=True)
+        daemon = of_kind("StatefulSet", parts)["shop-synapse"]["template"]["spec"]["containers"][1]
+        label = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
+        self.assertIn({"name": "SYNAPSE_REGION", "valueFrom": label}, daemon["env"])
+
     def test_wrong_values_are_refused_by_name(self):
         for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))

@@ -107,6 +107,11 @@ spec:
             {{- /* A cluster begins with main alone, and the others join it. With one pod here, `nodes` restarts only main. */}}
             - { name: SYNAPSE_NODES, value: "{{ $name }}-0.{{ $name }}-nodes:7401" }
             {{- end }}
+            {{- with .Values.regionLabel }}
+            - name: SYNAPSE_REGION
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['{{ . }}']" }
+            {{- end }}
             - { name: SYNAPSE_CA_DIR, value: /authority }
             - name: SYNAPSE_JOIN_TOKEN
               valueFrom:
