@@ -7,6 +7,7 @@
 //! `authorities` does what operators ask for. `renewing` runs in an endpoint without a server, and `endpoints` answers it.
 //! [`presence`] says which nodes are alive, and `giving_up` what becomes of those that are away for too long.
 //! `alike` compares how the nodes' servers compute, `oids` their types, and `past` notices a cell that has gone back in time.
+//! `distance` measures the round trips between regions.
 //!
 //! *The picture.* Floor 7, above the links, which carry its messages. The parts of the daemon read the members from
 //! [`Shared::members`](synapse_engine_context::shared::Shared::members). Before the log is founded, that list comes from the
@@ -25,6 +26,7 @@ mod alike;
 mod authorities;
 mod carrier;
 mod certificates;
+mod distance;
 mod duties;
 mod endpoints;
 mod entering;
@@ -49,6 +51,7 @@ mod writer;
 pub use admitting::{Introduction, Newcomer, NotAdmitted, fetch_certificate, fetch_outline};
 pub use alike::Unlike;
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
+pub use distance::RoundTrips;
 pub use leases::Held;
 pub use membership::{Membership, own_address};
 pub use messages::Removal;

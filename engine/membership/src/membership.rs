@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::alike::Alike;
 use crate::carrier::LogCarrier;
+use crate::distance::{self, RoundTrips};
 use crate::duties;
 use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
@@ -55,6 +56,8 @@ pub struct Membership {
     pub(crate) keys: Arc<Keys>,
     /// The messages between the nodes.
     pub post: Arc<Post>,
+    /// How far the members of other regions are.
+    pub round_trips: RoundTrips,
     /// `None` until it is open.
     pub(crate) log: watch::Sender<Option<Arc<Metadata>>>,
     /// Held while the log is opened or changed.
@@ -90,6 +93,7 @@ impl Membership {
     pub fn new(shared: Arc<Shared>, keys: Arc<Keys>) -> Arc<Self> {
         Arc::new_cyclic(|me: &Weak<Membership>| Membership {
             post: Post::new(Weak::clone(me) as Weak<dyn Addressee>),
+            round_trips: RoundTrips::default(),
             log: watch::Sender::new(None),
             opening: tokio::sync::Mutex::default(),
             presence: Mutex::new(Presence::new(
@@ -130,6 +134,7 @@ impl Membership {
                 () = self.follow_computing() => {}
                 () = self.compare_computing() => {}
                 () = oids::compare(&self) => {}
+                () = distance::measure(&self) => {}
             }
             let log = self.log.send_replace(None);
             if let Some(log) = log {

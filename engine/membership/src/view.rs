@@ -61,6 +61,8 @@ pub struct MemberView {
     pub drained: bool,
     /// Where its machine is, if its configuration says so.
     pub region: Option<Region>,
+    /// The round trip from this node, if that is in another region.
+    pub round_trip_ms: Option<u64>,
 }
 
 /// The metadata log, as this node knows it.
@@ -116,6 +118,10 @@ impl Membership {
             },
             drained: state.as_ref().is_some_and(|state| state.is_drained(node)),
             region: locations.get(&node).map(|it| it.region.clone()),
+            round_trip_ms: self
+                .round_trips
+                .to(node)
+                .and_then(|time| time.as_millis().try_into().ok()),
         };
         let gone = members.past().map(|(origin, _)| origin).chain(members.removed());
         let left = gone.filter(|origin| members.get(origin.node).is_none());

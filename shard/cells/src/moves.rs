@@ -4,6 +4,7 @@ pub(crate) mod plan;
 pub(crate) mod readiness;
 mod stream;
 mod term;
+mod window;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,9 +12,9 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_engine_writer::Tenure;
-use synapse_shard_map::{Error as MoveError, Mover, Placement, Reply, Request, ShardSet};
+use synapse_shard_map::{Error as MoveError, Host, Mover, Placement, Reply, Request, ShardSet};
 use synapse_wal_retry::Failures;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,10 @@ use crate::writers::SCAN_TIMEOUT;
 const FAILURES_MAX: u32 = 3;
 /// A move is undone when its shards have taken no writes for so long, and for `failover-after`: a cell may have lost its quorum.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// So many round trips between regions are added: those of the drain, and those of the steps around it.
+const PAUSE_ROUND_TRIPS: u32 = 20;
+/// A target takes so many pieces at once. Each needs a session, until a quorum has it.
+const WRITING_MAX: usize = 8;
 
 /// A move that an operator has asked for.
 #[derive(Clone, Debug)]
@@ -50,6 +55,7 @@ pub(crate) struct MoveRunner {
     term: Term,
     order: watch::Sender<Option<Order>>,
     pub(crate) holdings: Holdings,
+    writing: Semaphore,
 }
 
 impl MoveRunner {
@@ -58,6 +64,7 @@ impl MoveRunner {
             holdings: Holdings::new(Arc::clone(&node)),
             term: Term::new(node, tenure, borrower),
             order: watch::Sender::default(),
+            writing: Semaphore::new(WRITING_MAX),
         }
     }
 
@@ -131,6 +138,7 @@ impl MoveRunner {
         self.term.closed.send_replace(None);
         let endpoint = self.term.node.shared.config.endpoint.as_ref();
         let limit = endpoint.map_or(PAUSE_MAX, |endpoint| endpoint.failover_after.max(PAUSE_MAX));
+        let limit = limit + self.term.round_trip() * PAUSE_ROUND_TRIPS;
 
         let outcome = tokio::select! {
             sent = mover.send(shards, target) => sent.map_err(StepError::naming_cell),
@@ -184,6 +192,10 @@ impl MoveRunner {
             self.require_room(new.shards).await?;
             coming = Some(new.shards);
         }
+        let _place = match request {
+            Request::Write(..) => Some(self.writing.acquire().await.expect("it is never closed")),
+            Request::Begin(_) | Request::Verify(..) | Request::Take(_) | Request::Stage(_) => None,
+        };
         // The source adds the name of this cell.
         let reply = synapse_shard_map::answer(&self.term, request).await;
         let reply = reply.map_err(|error| match error {

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep};
 use crate::adding::Roster;
 use crate::error::Error;
 use crate::messages::OfWriter;
+use crate::node::Node;
 use crate::points::archive::{MemberStep, on_some};
 use crate::points::hold::WriterStep;
 use crate::writers::{ASK_TIMEOUT, Writers};
@@ -33,6 +34,8 @@ const POINT_INTERVAL: Duration = Duration::from_secs(60);
 const SOON: Duration = Duration::from_secs(5);
 /// How long distributed transactions wait for a point.
 const HOLD_MAX: Duration = Duration::from_secs(1);
+/// So many round trips between regions are added: the steps of [`mark_all`], and the commits that they wait for.
+const HOLD_ROUND_TRIPS: u32 = 10;
 /// An attempt fails if it meets a switch of shards, or a busy node.
 const ATTEMPTS: u32 = 3;
 /// How long making a point may take.
@@ -130,7 +133,7 @@ impl<'a> PointMaker<'a> {
                 match mark_all(&attempt, &Vec::from_iter(archivers.keys().copied())).await {
                     Ok(marks) => break (point, marks),
                     Err(error) if attempts == ATTEMPTS => return Err(error),
-                    Err(_) => sleep(HOLD_MAX).await,
+                    Err(_) => sleep(hold_limit(node)).await,
                 }
             };
             let archived = marks.into_iter().map(|(cell, marks)| {
@@ -206,6 +209,10 @@ impl Point for Attempt<'_> {
     async fn release(&self, cell: CellName) -> Result<(), Error> {
         self.maker.step(cell, WriterStep::Release(self.point.unix_micros)).await
     }
+}
+
+fn hold_limit(node: &Node) -> Duration {
+    HOLD_MAX + node.membership.round_trips.longest() * HOLD_ROUND_TRIPS
 }
 
 fn serve_all(placements: &[Placement]) -> bool {

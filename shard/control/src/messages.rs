@@ -124,6 +124,8 @@ pub struct Report {
     pub imports: Appended<bool>,
     /// Where its machine is.
     pub region: Appended<Option<Region>>,
+    /// To the farthest member of another region.
+    pub round_trip: Appended<std::time::Duration>,
 }
 
 /// What a node knows of a cluster of several cells.

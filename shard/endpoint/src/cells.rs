@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_identity::{CellName, NodeId, Region};
@@ -91,6 +92,14 @@ impl Cells {
             false => CellName::MAIN,
         };
         std::mem::replace(&mut self.any, any) != any
+    }
+
+    /// The longest between two regions, as the nodes have measured it.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.nodes()
+            .map(|known| known.report.round_trip.0)
+            .max()
+            .unwrap_or_default()
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Directory> {

@@ -22,6 +22,8 @@ use crate::{Endpoint, lock};
 
 /// The writers are asked when a statement has run for so long, and then again after each such time.
 const LOOK_AFTER: Duration = Duration::from_millis(100);
+/// So many round trips between regions are added. A commit in several cells takes them without any wait for a lock.
+const LOOK_ROUND_TRIPS: u32 = 4;
 /// A writer that is silent for longer does not hide the cycles of the other cells.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// An error names so many waits of its cycle.
@@ -113,16 +115,17 @@ pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
         if lock(&endpoint.distributed.open).is_empty() {
             endpoint.distributed.opened.notified().await;
         }
-        sleep(LOOK_AFTER / 2).await;
+        let after = LOOK_AFTER + lock(&endpoint.cells).round_trip() * LOOK_ROUND_TRIPS;
+        sleep(after / 2).await;
         let with_state = |watched: &Arc<Watched>| (Arc::clone(watched), lock(&watched.state).clone());
         let mut waiting = Vec::from_iter(lock(&endpoint.distributed.open).values().map(with_state));
         waiting.retain(|(_, state)| state.since.is_some());
         if waiting
             .iter()
-            .any(|(_, state)| state.since.is_some_and(|since| since.elapsed() >= LOOK_AFTER))
+            .any(|(_, state)| state.since.is_some_and(|since| since.elapsed() >= after))
         {
             find_victims(&endpoint, &waiting).await;
-            sleep(LOOK_AFTER / 2).await;
+            sleep(after / 2).await;
         }
     }
 }

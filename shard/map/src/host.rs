@@ -25,6 +25,11 @@ pub trait Host {
     /// Has [`answer`](crate::answer) run at most once, on a present or former writer of that cell.
     fn ask(&self, cell: CellName, request: Request<Self::Rows>) -> impl Future<Output = Result<Reply, Self::Error>>;
 
+    /// To the farthest region of the cluster. It is zero without regions.
+    fn round_trip(&self) -> Duration;
+    /// Whether this piece of a snapshot may be sent while so many others are on their way.
+    fn has_room(&self, on_the_way: usize, next: &Self::Rows) -> bool;
+
     /// Returns when this writer has ended the prepared branches that it has inherited. These hold no locks, so no other
     /// wait finds them. It fails soon: such a branch may itself wait until [`Mover::recover`](crate::Mover::recover)
     /// has run.

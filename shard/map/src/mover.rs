@@ -1,8 +1,13 @@
 //! The source's steps of a move, and the rules by which either cell ends one that nobody runs.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::try_join;
+use futures_util::stream::FuturesUnordered;
 use synapse_engine_identity::CellName;
 
 use crate::host::step;
@@ -18,6 +23,8 @@ const PAUSES_MAX: u32 = 20;
 const DRAIN_FIRST: Duration = Duration::from_millis(250);
 /// That time doubles after so many. Otherwise no shard could move whose transactions overlap, and all take longer.
 const PAUSES_ALIKE: u32 = 5;
+/// Each pause waits for so many round trips between regions more. A distant client takes one for each statement.
+const DRAIN_ROUND_TRIPS: u32 = 8;
 
 /// Runs a cell's moves. A term has one, so no recovery meets a move that is still running.
 #[derive(Debug)]
@@ -49,12 +56,12 @@ impl<'h, H: Host> Mover<'h, H> {
         host.skip_ids().await?;
 
         let mut stream = host.open(shards).await?;
-        self.forward(&shard_move, &mut stream).await?;
+        self.copy(&shard_move, &mut stream).await?;
         let digest = host.extend_with_digest(&mut stream).await?;
         self.forward(&shard_move, &mut stream).await?;
         host.ask(target, Request::Verify(id, digest)).await?;
 
-        for limit in drain_limits() {
+        for limit in drain_limits(host.round_trip()) {
             self.catch_up(&shard_move, &mut stream).await?;
             now = step(host, &now, Some(Stage::Closed)).await?;
             if host.drain(now.version, shards, limit).await? {
@@ -94,7 +101,30 @@ impl<'h, H: Host> Mover<'h, H> {
         }
     }
 
-    /// Sends the stream up to its end. Returns how many transactions that took.
+    /// Sends the snapshot. It has each row once, so its pieces may overtake each other. All are written when this returns.
+    async fn copy(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<(), H::Error> {
+        let (host, mut on_the_way) = (self.host, FuturesUnordered::new());
+        let mut next = host.read(stream).await?;
+        while let Some(rows) = next {
+            while !on_the_way.is_empty() && !host.has_room(on_the_way.len(), &rows) {
+                let written: Option<Result<_, H::Error>> = on_the_way.next().await;
+                written.transpose()?;
+            }
+            on_the_way.push(host.ask(shard_move.target, Request::Write(shard_move.id, rows)));
+            let mut read = pin!(host.read(stream));
+            let read_on = poll_fn(|context| {
+                while let Poll::Ready(Some(written)) = on_the_way.poll_next_unpin(context) {
+                    written?;
+                }
+                read.as_mut().poll(context)
+            });
+            next = read_on.await?;
+        }
+        while on_the_way.next().await.transpose()?.is_some() {}
+        Ok(())
+    }
+
+    /// Sends the changes in their order, up to the stream's end. Returns how many transactions that took.
     async fn forward(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<usize, H::Error> {
         let (mut next, mut count) = (self.host.read(stream).await?, 0);
         while let Some(rows) = next {
@@ -125,16 +155,19 @@ impl<'h, H: Host> Mover<'h, H> {
 }
 
 /// How long each pause of a move may wait.
-fn drain_limits() -> impl Iterator<Item = Duration> {
-    (0..PAUSES_MAX).map(|attempt| DRAIN_FIRST * 2_u32.pow(attempt / PAUSES_ALIKE))
+fn drain_limits(round_trip: Duration) -> impl Iterator<Item = Duration> {
+    (0..PAUSES_MAX).map(move |attempt| DRAIN_FIRST * 2_u32.pow(attempt / PAUSES_ALIKE) + round_trip * DRAIN_ROUND_TRIPS)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn pauses_begin_short_and_grow_to_two_seconds() {
-        let mut limits = Vec::from_iter(super::drain_limits().map(|limit| limit.as_millis()));
-        limits.dedup();
-        assert_eq!(limits, [250, 500, 1000, 2000]);
+    fn pauses_begin_short_and_grow_to_two_seconds_besides_their_round_trips() {
+        for (round_trip_ms, wanted) in [(0, [250, 500, 1000, 2000]), (80, [890, 1140, 1640, 2640])] {
+            let limits = super::drain_limits(std::time::Duration::from_millis(round_trip_ms));
+            let mut limits = Vec::from_iter(limits.map(|limit| limit.as_millis()));
+            limits.dedup();
+            assert_eq!(limits, wanted);
+        }
     }
 }

@@ -163,6 +163,14 @@ impl Host for Writer {
         reply.or(guesses.then_some(Ok(None))).ok_or(Failure)?
     }
 
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn has_room(&self, on_the_way: usize, _: &Rows) -> bool {
+        on_the_way < self.world.choose(4)
+    }
+
     async fn await_inherited_branches(&self) -> Result<(), Failure> {
         self.world.count(
             Event::MoveMetPart,

@@ -58,6 +58,7 @@ pub(super) fn report(host: &FailoverHost, listener: &Listener) -> FromNode {
         other_locale: Appended(local.membership.other_locale()),
         imports: Appended(local.import.runs()),
         region: Appended(shared.config.node.region.clone()),
+        round_trip: Appended(local.membership.round_trips.longest()),
         applied,
         durable,
         prepared: Appended(

@@ -17,15 +17,16 @@ use tokio_postgres::Client;
 
 use crate::error::{ChangeError, Error};
 use crate::moves::readiness;
+use crate::moves::window::COPY_BYTES;
 use crate::node::Node;
 use crate::tables::changes::{Place, Rows, Step};
 use crate::tables::decoder::Decoder;
 use crate::tables::{self, Tables};
 
-/// Commits stall behind a large transaction, so the target writes about this much in one.
-const COPY_BYTES: usize = 64 << 10;
 /// A pause begins when few such pieces are left.
 const CHANGES_BYTES: usize = 128 << 10;
+/// Changes keep their order, so one piece is on its way. For another region it has what the copy had on its way, up to this much.
+const CHANGES_BYTES_MAX: usize = 1 << 20;
 /// The rows of children wait in memory for the end of their transaction.
 const CHILDREN_BYTES_MAX: usize = 64 << 20;
 
@@ -39,6 +40,8 @@ pub(crate) struct Stream {
     place: Place,
     /// Changes that were too many for one piece.
     pieces: VecDeque<Rows>,
+    /// About how large a piece of changes is.
+    changes_bytes: usize,
     /// Where the commit of the transaction begins that is being read.
     reached: Lsn,
     /// Transactions that commit from here on are not read yet.
@@ -122,6 +125,7 @@ impl Stream {
             decoder: Decoder::new(shards),
             place: Place::BetweenTransactions,
             pieces: VecDeque::new(),
+            changes_bytes: CHANGES_BYTES,
             reached: at,
             end: at,
         })
@@ -139,7 +143,7 @@ impl Stream {
             return Ok(Some(piece));
         }
         let mut committed = None;
-        while self.reached < self.end && self.decoder.changes.bytes(self.place) < CHANGES_BYTES {
+        while self.reached < self.end && self.decoder.changes.bytes(self.place) < self.changes_bytes {
             let event = self.slot.next().await?;
             if let Event::XLogData { data, clock, .. } = event.ok_or(Error::StreamEnded)? {
                 committed = self
@@ -153,8 +157,13 @@ impl Stream {
         }
         let taken = self.decoder.changes.take(self.place);
         self.pieces
-            .extend(taken.into_iter().flat_map(|rows| rows.pieces(2 * CHANGES_BYTES)));
+            .extend(taken.into_iter().flat_map(|rows| rows.pieces(2 * self.changes_bytes)));
         Ok(self.pieces.pop_front())
+    }
+
+    /// The copy has ended with so many pieces on their way.
+    pub(crate) fn fit_changes(&mut self, pieces: usize) {
+        self.changes_bytes = (pieces * COPY_BYTES).clamp(CHANGES_BYTES, CHANGES_BYTES_MAX);
     }
 
     /// Moves the end behind all that has committed. The message's own transaction comes after that, so the reading ends.
@@ -195,7 +204,7 @@ impl Stream {
         } else if let Message::Commit(commit) = message {
             self.place = Place::BetweenTransactions;
             return Ok(Some(commit.end_lsn));
-        } else if self.decoder.changes.bytes(Place::BetweenTransactions) > CHILDREN_BYTES_MAX + CHANGES_BYTES {
+        } else if self.decoder.changes.bytes(Place::BetweenTransactions) > CHILDREN_BYTES_MAX + self.changes_bytes {
             return Err(Error::Unmovable(ChangeError::TooManyChildren));
         } else {
             self.place = Place::WithinTransaction;

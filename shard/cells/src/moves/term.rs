@@ -18,6 +18,7 @@ use crate::loans::borrower::CellBorrower;
 use crate::members::{Awaited, settle};
 use crate::messages::OfWriter;
 use crate::moves::stream::Stream;
+use crate::moves::window::Window;
 use crate::node::Node;
 use crate::placement;
 use crate::status::Progress;
@@ -72,6 +73,8 @@ pub(crate) struct Term {
     pub(super) closed: watch::Sender<Option<Instant>>,
     /// The tables of the move that this cell receives, and how many pieces of its copy it has written.
     receiving: Mutex<Option<(Version, Tables, u32)>>,
+    /// That of the move that this cell sends, and when its copy began.
+    sending: watch::Sender<(Window, Instant)>,
 }
 
 impl Term {
@@ -83,6 +86,7 @@ impl Term {
             progress: watch::Sender::default(),
             closed: watch::Sender::default(),
             receiving: Mutex::default(),
+            sending: watch::Sender::new((Window::new(Duration::ZERO), Instant::now())),
         }
     }
 
@@ -174,9 +178,30 @@ impl Term {
             true => Some(Tables::of_cell(&self.node, ShardSet::ALL).await?.definitions()),
             false => None,
         };
-        self.node
-            .ask_writer(cell, OfWriter::Step(request, definitions), patience)
-            .await
+        let is_copy = matches!(&request, Request::Write(_, rows) if rows.is_copy);
+        let (pieces, sent) = (self.sending.borrow().0.pieces, Instant::now());
+        let step = OfWriter::Step(request, definitions);
+        let reply = self.node.ask_writer(cell, step, patience).await?;
+        if is_copy {
+            self.sending
+                .send_modify(|(window, _)| window.note(pieces, sent.elapsed()));
+        }
+        Ok(reply)
+    }
+
+    /// A cell without regions gets one piece at a time, as version 0.2.0 expects.
+    async fn begin_copy(&self) -> Result<(), StepError> {
+        let (membership, now) = (&self.node.membership, self.placement().await?);
+        let (state, target) = (
+            membership.state().unwrap_or_default(),
+            now.moving.map(|(it, _)| it.target),
+        );
+        let members = state.origins().filter(|it| state.cell_of(it.node) == target);
+        let farthest = members.filter_map(|it| membership.round_trips.to(it.node)).max();
+        self.sending
+            .send_replace((Window::new(farthest.unwrap_or_default()), Instant::now()));
+        self.doing("copying");
+        Ok(())
     }
 
     async fn catch_up(&self, stream: &mut Stream) -> Result<(), Error> {
@@ -192,18 +217,19 @@ impl Term {
 
     async fn write_rows(&self, version: Version, rows: Rows) -> Result<(), Error> {
         let mut receiving = self.receiving.lock().await;
+        if let Some((.., pieces)) = receiving.as_mut().filter(|(of, ..)| *of == version && rows.is_copy) {
+            self.pace(pieces).await;
+        }
         let (session, shards) = self.begin(version).await?;
         let known = match receiving.take().filter(|(of, ..)| *of == version) {
             Some(known) => known,
             None => (version, Tables::of_cell(&self.node, shards).await?, 0),
         };
-        let ((_, tables, pieces), is_copy) = (receiving.insert(known), rows.is_copy);
+        let ((_, tables, _), is_copy) = (receiving.insert(known), rows.is_copy);
         rows::write(&session, tables, rows).await?;
-        self.commit(session).await?;
-        if is_copy {
-            self.pace(pieces).await;
-        }
-        Ok(())
+        // The next piece of a copy is written while this one waits for its quorum.
+        let _in_order = (!is_copy).then_some(receiving);
+        self.commit(session).await
     }
 
     async fn digest_rows(&self, shards: ShardSet) -> Result<u128, Error> {
@@ -257,6 +283,14 @@ impl Host for Term {
     async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, StepError> {
         let reply = self.ask_other(cell, request).await;
         reply.map_err(|error| StepError::InCell(cell, Box::new(error)))
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.node.membership.round_trips.longest()
+    }
+
+    fn has_room(&self, on_the_way: usize, next: &Rows) -> bool {
+        self.sending.borrow().0.has_room(on_the_way, next.bytes)
     }
 
     async fn await_inherited_branches(&self) -> Result<(), StepError> {
@@ -320,7 +354,7 @@ impl Host for Term {
         self.await_readers().await?;
         self.doing("waiting for open transactions, to take a snapshot");
         let stream = self.here(Stream::open(&self.node, shards).await)?;
-        self.doing("copying");
+        self.begin_copy().await?;
         Ok(stream)
     }
 
@@ -336,6 +370,10 @@ impl Host for Term {
     }
 
     async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, StepError> {
+        let ((window, began), bytes) = (*self.sending.borrow(), self.progress.borrow().bytes);
+        let (took_ms, pieces_at_once) = (began.elapsed().as_millis(), window.widest);
+        tracing::info!(bytes, took_ms, pieces_at_once, "a move has copied its rows");
+        stream.fit_changes(window.pieces);
         self.doing("verifying");
         self.here(stream.extend_with_digest(&self.node).await)
     }

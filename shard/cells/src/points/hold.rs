@@ -11,7 +11,7 @@ use synapse_wal_retry::{Schedule, poll};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::HOLD_MAX;
+use super::hold_limit;
 use crate::commits::Branches;
 use crate::error::Error;
 use crate::messages::Response;
@@ -45,7 +45,7 @@ pub(crate) struct Hold {
 
 impl Hold {
     pub(crate) async fn step(&self, branches: &Branches, step: WriterStep) -> Result<Response, Error> {
-        let node = &branches.node;
+        let (node, limit) = (&branches.node, hold_limit(&branches.node));
         match step {
             WriterStep::Position(time, decided) => {
                 let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(held, _)| *held);
@@ -57,7 +57,7 @@ impl Hold {
                     let left = session.query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)]).await;
                     left.map(|left| left.is_empty())
                 };
-                let schedule = Schedule::every(POLL_INTERVAL).within(HOLD_MAX);
+                let schedule = Schedule::every(POLL_INTERVAL).within(limit);
                 if !poll("prepared branches to commit", schedule, have_ended).await? {
                     return Err(Error::BranchUncommitted);
                 }
@@ -69,7 +69,7 @@ impl Hold {
             WriterStep::Hold(time) => {
                 drop(self.held.lock().expect(UNPOISONED).take());
                 let session = node.session().await?;
-                let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
+                let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", limit.as_millis());
                 session.batch_execute(&hold).await?;
                 *self.held.lock().expect(UNPOISONED) = Some((time, session));
                 let decided = Vec::from_iter(branches.decisions().await?.into_iter().map(|(_, id)| id));
@@ -80,7 +80,7 @@ impl Hold {
             WriterStep::Release(time) => {
                 let held = self.held.lock().expect(UNPOISONED).take_if(|(held, _)| *held == time);
                 let (_, session) = held.ok_or(Error::WriterChanged)?;
-                let late = |_| Error::HeldTooLong(HOLD_MAX);
+                let late = |_| Error::HeldTooLong(limit);
                 session.batch_execute("COMMIT").await.map_err(late)?;
                 node.keep(session);
                 branches.confirm().await.map(|()| Response::of(&()))

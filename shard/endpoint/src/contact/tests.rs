@@ -64,6 +64,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         other_locale: synapse_shard_control::Appended(None),
         imports: synapse_shard_control::Appended(false),
         region: synapse_shard_control::Appended(None),
+        round_trip: synapse_shard_control::Appended::default(),
     };
     directory.hear(contact, report, at);
     directory.review();
