@@ -16,7 +16,8 @@ use crate::dispatcher::Turn;
 use crate::routing::EVERYTHING;
 use crate::split::{ids, upserts};
 use crate::{
-    broadcast, claims, defaults, departures, each_cell, forwarding, locate, multi_cell, one_cell, search_path, seed,
+    broadcast, claims, defaults, departures, each_cell, forwarding, locate, multi_cell, near, one_cell, search_path,
+    seed,
 };
 
 /// How a statement goes on in the present cell.
@@ -70,6 +71,9 @@ fn run(
     departures::refuse_joins(turn, &route)?;
     claims::refuse_cursor(turn, &route, verdict)?;
     search_path::know(turn, &route)?;
+    if turn.state.is_near {
+        near::leave(turn, &route, arguments, verdict)?;
+    }
     multi_cell::expect_reads(turn, &route)?;
     if verdict.is_some() && needs_plan(turn, &route)? {
         turn.distributed().departures.forecast = departures::Forecast::No;

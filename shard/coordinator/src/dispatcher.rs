@@ -7,8 +7,8 @@ use synapse_shard_classify::Cache;
 use synapse_shard_map::{Found, Map, Needs, Shard, Version};
 use synapse_shard_relay::wire::{Request, Response};
 use synapse_shard_relay::{
-    Binding, DIVERGED, Direct, Driver, Ended, Exchange, Need, Phase, Problem, Relay, Room, Sent, Stalled, Status, Step,
-    rolled_back,
+    Binding, DIVERGED, Direct, Driver, Ended, Exchange, Need, Phase, Pooling, Problem, Relay, Room, Sent, Stalled,
+    Status, Step, rolled_back,
 };
 use synapse_shard_sql::Redirects;
 
@@ -40,6 +40,10 @@ const READS_EXPECTED: u16 = 1_000;
 #[derive(Debug, Default)]
 pub struct Dispatcher {
     pub(crate) map: Option<Arc<Map>>,
+    /// A cell that is nearer than `main`.
+    pub(crate) near: Option<CellName>,
+    /// Whether the session has got its connection only because that cell is near.
+    pub(crate) is_near: bool,
     /// The server of the connection in use.
     pub(crate) server: Server,
     /// `None` until a statement of the transaction has been routed.
@@ -106,6 +110,11 @@ impl Dispatcher {
         (self.map, relay.changes_servers, relay.with_commit) = (Some(map), true, AWAITS_READS);
     }
 
+    /// From now on this cell runs what has the same answer in each.
+    pub fn prefer(&mut self, near: Option<CellName>) {
+        self.near = near;
+    }
+
     /// From now on the session guesses the shards of rows together with others.
     pub fn share(&mut self, guesses: &Arc<Guesses>) {
         self.guesses = Some(Arc::clone(guesses));
@@ -149,9 +158,14 @@ impl Dispatcher {
     /// The cell for the session's next turn, which is `any` if all would do. `None` until the map has changed.
     pub fn cell(&mut self, relay: &mut Relay, any: CellName) -> Option<CellName> {
         self.follow(relay);
+        let near = self.near.filter(|_| {
+            let is_open = |routing: &Routing| routing.needs.is_empty() && !routing.shuns_near;
+            relay.pooling != Pooling::Session && self.reads_expected == 0 && self.routing.as_deref().is_none_or(is_open)
+        });
+        self.is_near = near.is_some();
         match (&self.map, &mut self.routing) {
-            (Some(map), Some(routing)) => routing.cell(map, any),
-            _ => Some(any),
+            (Some(map), Some(routing)) => routing.cell(map, near.unwrap_or(any)),
+            _ => Some(near.unwrap_or(any)),
         }
     }
 

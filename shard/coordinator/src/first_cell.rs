@@ -8,18 +8,22 @@ use synapse_shard_router::Demand;
 
 use crate::decide::values_of;
 use crate::dispatcher::Dispatcher;
-use crate::locate;
 use crate::one_cell::reads_last_value;
+use crate::{locate, near};
 
 /// The session is about to get a connection. Its first statement with a key says in which cell.
 pub(crate) fn choose(state: &mut Dispatcher, relay: &Relay, cache: &mut Cache) {
     if state.routing().needs.is_empty() {
-        state.routing().needs = first_needs(state, relay, cache).unwrap_or_default();
+        let mut shuns_near = false;
+        state.routing().needs = first_needs(state, relay, cache, &mut shuns_near).unwrap_or_default();
+        state.routing().shuns_near |= shuns_near;
     }
 }
 
-fn first_needs(state: &Dispatcher, relay: &Relay, cache: &mut Cache) -> Option<Needs> {
-    let needs_of = |verdict: &Verdict, arguments: Arguments<'_>| {
+fn first_needs(state: &Dispatcher, relay: &Relay, cache: &mut Cache, shuns_near: &mut bool) -> Option<Needs> {
+    let mut needs_of = |verdict: &Verdict, arguments: Arguments<'_>| {
+        let is_located = || verdict.route.as_ref().is_some_and(|route| route.located.is_some());
+        *shuns_near |= state.near.is_some() && !near::is_alike(verdict, arguments.sql) && !is_located();
         // An outdated route names `main`, which may be away. The turn waits for the catalogue wherever it begins.
         let route = verdict.route.as_ref().filter(|route| !route.is_outdated)?;
         let guess = route

@@ -48,6 +48,7 @@ mod first_cell;
 mod forwarding;
 mod locate;
 mod multi_cell;
+mod near;
 mod one_cell;
 mod others;
 mod port;

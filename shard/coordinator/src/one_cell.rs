@@ -33,8 +33,8 @@ pub(crate) fn place(turn: &mut Turn<'_>, target: Target, needs: Needs, verdict: 
 fn place_anywhere(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<(), Held> {
     let asks_id = verdict.route.as_ref().is_some_and(|route| route.asks_transaction_id);
     let Some(first) = turn.state.first_branch() else {
-        let routing = turn.routing();
         let answers = asks_id || matches!(verdict.effect, Effect::Read | Effect::Write | Effect::Utility);
+        let (answers, routing) = (answers && !turn.state.is_near, turn.routing());
         if routing.stage == Stage::Open && answers {
             routing.stage = Stage::Answered;
         }

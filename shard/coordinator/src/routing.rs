@@ -35,6 +35,8 @@ pub(crate) struct Routing {
     pub(crate) has_moved_session: bool,
     /// Whether it has released its connections, for the snapshot or the pool of a further cell.
     pub(crate) has_released: bool,
+    /// Whether it has a statement that a [`near`](crate::near) cell would answer otherwise than `main`.
+    pub(crate) shuns_near: bool,
     pub(crate) stage: Stage,
     pub(crate) misroute: Misroute,
     pub(crate) lookups: Lookups,

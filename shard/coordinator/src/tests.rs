@@ -34,6 +34,11 @@ fn a_statement_for_one_cell_goes_there() {
 }
 
 #[test]
+fn a_near_cell_runs_only_what_has_the_same_answer_in_each() {
+    play(include_str!("tests/near.txt"));
+}
+
+#[test]
 fn a_distributed_transaction_commits_everywhere_or_nowhere() {
     play(include_str!("tests/commits.txt"));
 }

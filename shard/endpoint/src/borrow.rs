@@ -204,11 +204,14 @@ impl Session {
         plan: Plan,
         asked: Instant,
     ) -> Result<Option<Route>, Problem> {
-        let (endpoint, before) = (Arc::clone(&self.endpoint), self.routing.any_cell);
+        let (endpoint, before) = (
+            Arc::clone(&self.endpoint),
+            (self.routing.any_cell, self.routing.near_cell),
+        );
         tokio::select! {
             biased;
             route = self.find(cell, plan, asked) => route.map(Some),
-            () = endpoint.watch(|cells| (cells.any != before).then_some(())) => {
+            () = endpoint.watch(|cells| ((cells.any, cells.near) != before).then_some(())) => {
                 self.routing.follow_map(&self.endpoint, &mut self.relay);
                 Ok(None)
             }

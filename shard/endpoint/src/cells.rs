@@ -1,5 +1,6 @@
 //! The directories of all cells, and the map that their nodes report.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub(crate) struct Cells {
     /// The cell for what needs no certain one: logins, the catalogue, and statements without rows of their own. All cells have
     /// the same roles, schema and reference rows. It is `main`, unless that is away.
     pub(crate) any: CellName,
+    /// A cell whose writer is nearer than that of `any`. It takes the logins, and what has the same answer in each cell.
+    pub(crate) near: Option<CellName>,
     /// When `main` last had a writer, or the endpoint has begun.
     main_seen: Instant,
     /// Why there is no contact, by address.
@@ -43,6 +46,7 @@ impl Cells {
             directories: BTreeMap::new(),
             map: None,
             any: CellName::MAIN,
+            near: None,
             main_seen: Instant::now(),
             unreachable: BTreeMap::new(),
             paused: false,
@@ -71,27 +75,31 @@ impl Cells {
         self.main_seen.elapsed() > (self.config.failover_after * AWAY).min(self.config.wait_timeout / 2)
     }
 
-    /// Returns whether [`Cells::any`] has changed.
+    /// Returns whether [`Cells::any`] or [`Cells::near`] has changed.
     pub(crate) fn review_any(&mut self) -> bool {
         let main = self.of(CellName::MAIN);
         if main.writer.is_some() || main.hands_over() {
             self.main_seen = Instant::now();
         }
         // A cell without shards may not have been added, or no longer follows the others.
-        let added = self.map.iter().flat_map(|map| map.placements());
-        let added = added
-            .filter(|placement| placement.serves != ShardSet::EMPTY)
-            .map(|placement| placement.cell);
-        let able = added.filter(|cell| {
-            self.directories
-                .get(cell)
-                .is_some_and(|directory| directory.writer.is_some())
-        });
+        let able = || {
+            let added = self.map.iter().flat_map(|map| map.placements());
+            let added = added.filter(|placement| placement.serves != ShardSet::EMPTY);
+            let has_writer = |cell: &CellName| self.directories.get(cell).is_some_and(|it| it.writer.is_some());
+            added.map(|placement| placement.cell).filter(has_writer)
+        };
+        let nearness = |cell: &CellName| self.directories.get(cell).map_or(0, Directory::nearness);
+        let nearest = |stays| able().min_by_key(|cell| (Reverse(nearness(cell)), Some(*cell) != stays));
         let any = match self.is_main_away() {
-            true => able.min_by_key(|cell| *cell != self.any).unwrap_or(self.any),
+            true => nearest(Some(self.any)).unwrap_or(self.any),
             false => CellName::MAIN,
         };
-        std::mem::replace(&mut self.any, any) != any
+        let near = self.region.as_ref().and_then(|_| nearest(self.near));
+        let near = near.filter(|cell| nearness(cell) > nearness(&any));
+        (
+            std::mem::replace(&mut self.any, any),
+            std::mem::replace(&mut self.near, near),
+        ) != (any, near)
     }
 
     /// The longest between two regions, as the nodes have measured it.

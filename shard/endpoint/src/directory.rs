@@ -263,6 +263,13 @@ impl Directory {
         self.nodes.get(&self.writer.as_ref()?.origin.node)
     }
 
+    /// How near the writer is. During a failover the nearest node counts, which may be the next.
+    pub(crate) fn nearness(&self) -> usize {
+        let of = |known: &Known| Region::nearness(self.region.as_ref(), known.report.region.0.as_ref());
+        let nearest = || self.nodes.values().map(of).max();
+        self.writing().map(of).or_else(nearest).unwrap_or(0)
+    }
+
     pub(crate) fn serves(&self, access: Access) -> bool {
         self.writer.is_some() || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none())
     }

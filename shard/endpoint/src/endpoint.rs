@@ -234,7 +234,8 @@ impl Endpoint {
         }
         let (has_changed, any) = (cells.review_any(), cells.any);
         if has_changed {
-            tracing::info!(cell = %any, "the endpoint sends to this cell what needs no certain one");
+            let near = cells.near.map(tracing::field::display);
+            tracing::info!(cell = %any, near, "the endpoint sends to this cell what needs no certain one");
             self.map_version.fetch_add(1, Ordering::Release);
         }
         if let Some((_, report)) = cells.informant() {

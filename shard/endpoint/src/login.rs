@@ -308,7 +308,8 @@ pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Resul
 }
 
 /// The role and the node that has told of it, if `port` has a node. Nothing is cached, so a changed password counts at once.
-/// All clients ask the same cell, so a role is the same for them. Only while that has no node does a client's own cell answer.
+/// All clients of an endpoint ask the same cell, so a role is the same for them. Only while that has no node does a client's own
+/// cell answer.
 async fn look_up(
     endpoint: &Endpoint,
     own: Option<CellName>,
@@ -317,10 +318,10 @@ async fn look_up(
 ) -> Option<(Arc<Report>, Option<Role>)> {
     let (contact, report) = {
         let mut cells = lock(&endpoint.cells);
-        let (any, own_answers) = (cells.any, cells.is_main_away());
+        let (any, own_answers) = (cells.near.unwrap_or(cells.any), cells.is_main_away());
         let is_ready = cells.paused || port.is_none_or(|port| cells.serves(own.unwrap_or(any), port));
         let is_ready = is_ready || cells.of(any).hands_over();
-        let informant = cells.informant();
+        let informant = cells.of(any).informant();
         let informant = informant.or_else(|| cells.of(own.filter(|_| own_answers)?).informant());
         informant.filter(|_| is_ready)?
     };

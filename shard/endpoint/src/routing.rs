@@ -19,6 +19,8 @@ pub(crate) struct Routing {
     chosen: Option<CellName>,
     /// Where transactions begin that need no certain cell.
     pub(crate) any_cell: CellName,
+    /// Where those begin whose first statement has the same answer in each cell.
+    pub(crate) near_cell: Option<CellName>,
     /// The version of the shard map that the session routes with.
     map_version: u64,
 }
@@ -29,6 +31,7 @@ impl Routing {
             dispatcher: Dispatcher::default(),
             chosen,
             any_cell: CellName::MAIN,
+            near_cell: None,
             map_version: 0,
         }
     }
@@ -39,9 +42,10 @@ impl Routing {
         let version = endpoint.map_version.load(Ordering::Acquire);
         if std::mem::replace(&mut self.map_version, version) != version {
             let cells = lock(&endpoint.cells);
-            self.any_cell = cells.any;
+            (self.any_cell, self.near_cell) = (cells.any, cells.near);
             if let Some(map) = cells.map.clone().filter(|_| self.chosen.is_none()) {
                 self.dispatcher.follow_map(relay, map);
+                self.dispatcher.prefer(cells.near);
                 self.dispatcher.share(&endpoint.guesses);
             }
         }

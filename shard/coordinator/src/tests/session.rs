@@ -74,6 +74,7 @@ impl Session {
                 put(&mut bytes, FromClient::Execute, &[&[0; 5]]);
                 put(&mut bytes, FromClient::Sync, &[]);
             }
+            Some(("the near cell is", cell)) => self.client.dispatcher.prefer(cell.parse().ok()),
             Some(("unseen, 2 moves to", cell)) => self.client.world.move_two(cell.parse().unwrap()),
             Some(("2 is on its way to", cell)) => {
                 self.client.world.send_two(cell.parse().unwrap());
