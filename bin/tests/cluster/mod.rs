@@ -10,7 +10,7 @@ mod archive;
 mod contents;
 pub(crate) mod pgbench;
 mod processes;
-mod scratch;
+pub(crate) mod scratch;
 mod servers;
 mod sql;
 mod wait;

@@ -16,7 +16,7 @@ const ON_DISK: &str = "/tmp";
 const FREE_BYTES_MIN: u64 = 8 << 30;
 
 /// A new directory that the servers' user can enter.
-pub(super) fn directory() -> TempDir {
+pub(crate) fn directory() -> TempDir {
     let usual = || PathBuf::from(if memory_has_room() { IN_MEMORY } else { ON_DISK });
     let parent = std::env::var_os("SYNAPSE_TEST_DIR").map_or_else(usual, PathBuf::from);
     let dir = tempfile::Builder::new().prefix("syn").tempdir_in(parent).unwrap();

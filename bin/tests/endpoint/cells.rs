@@ -23,6 +23,7 @@ mod places;
 mod points;
 mod queries;
 mod references;
+mod regions;
 mod rights;
 mod routes;
 mod rows;
