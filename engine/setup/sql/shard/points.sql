@@ -6,7 +6,9 @@ CREATE OR REPLACE FUNCTION synapse.hold_for_point(p_limit_ms integer) RETURNS vo
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '250ms'
 AS $$
 BEGIN
-    PERFORM set_config('idle_in_transaction_session_timeout', p_limit_ms::text, true);
+    -- The commits that it waits for take longer between regions, and the limit has grown with them.
+    PERFORM set_config('idle_in_transaction_session_timeout', p_limit_ms::text, true),
+            set_config('lock_timeout', (p_limit_ms / 4)::text, true);
     LOCK TABLE synapse.placement IN SHARE MODE;
     PERFORM pg_advisory_xact_lock({lock decision});
     -- A former writer may have decided it. That commit can arrive at any moment, and passes no lock.
