@@ -159,6 +159,8 @@ struct Report {
     slot_dropped: bool,
     origins: Vec<String>,
     released: Vec<String>,
+    kept: Vec<String>,
+    dropped: Vec<String>,
 }
 
 impl Node {
@@ -196,6 +198,8 @@ impl Node {
             slot_dropped: detached.slot_dropped,
             origins: detached.origins,
             released: detached.released.into_iter().map(|change| change.object).collect(),
+            kept: detached.kept,
+            dropped: detached.dropped,
         };
         output.print(&report, || report.text(&config))?;
         Ok(Exit::Done)
@@ -387,8 +391,17 @@ impl Report {
         } else {
             "there was no slot"
         };
+        let kept = self
+            .kept
+            .iter()
+            .map(|it| format!("function {it} stays, because an object of yours uses it\n"));
+        let dropped = self
+            .dropped
+            .iter()
+            .map(|it| format!("{it} was dropped with the schema synapse\n"));
+        let objects = String::from_iter(kept.chain(dropped));
         format!(
-            "{} is detached: {slot}, {} origins dropped, {} tables and sequences as they were\n\
+            "{} is detached: {slot}, {} origins dropped, {} tables and sequences as they were\n{objects}\
              its data directory {} is of no further use\n",
             self.node,
             self.origins.len(),

@@ -7,7 +7,6 @@ DECLARE
     c        synapse.counting;
     v_to     numeric;
     v_window record;
-    v_defaults text[];
 BEGIN
     SET LOCAL session_replication_role = replica;
     FOR t IN SELECT relation, synapse.spell_served(nspname, relname) AS served
@@ -51,20 +50,6 @@ BEGIN
     END LOOP;
     v_drawn := (SELECT coalesce(jsonb_agg(u), '[]') FROM pg_temp.synapse_used u);
 
-    -- The defaults that draw keys would go with the schema synapse.
-    v_defaults := ARRAY(
-        WITH users AS (
-            SELECT classid, objid FROM pg_depend JOIN pg_proc p ON (p.tableoid, p.oid) = (refclassid, refobjid)
-             WHERE pronamespace = 'synapse'::regnamespace AND proname IN ('new_key', 'new_uuid'))
-        SELECT format('ALTER TABLE ONLY %s ALTER %I SET DEFAULT %s', adrelid::regclass, attname,
-                      pg_get_expr(adbin, adrelid))
-          FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
-          JOIN pg_class r ON r.oid = adrelid
-         WHERE (d.tableoid, d.oid) IN (TABLE users) AND relpersistence <> 't'
-        UNION ALL
-        SELECT format('ALTER DOMAIN %s SET DEFAULT %s', oid::regtype, pg_get_expr(typdefaultbin, 0))
-          FROM pg_type WHERE (tableoid, oid) IN (TABLE users) AND NOT pg_is_other_temp_schema(typnamespace));
-
     CREATE SCHEMA synapse_restored;
     CREATE TABLE synapse_restored.state AS
     SELECT current_setting('synapse.point') AS point, n.cell, max_nodes, p.version, serves, v_drawn AS drawn,
@@ -79,8 +64,7 @@ BEGIN
                               'skipped', (SELECT jsonb_agg(it) FROM synapse.skipped it),
                               'voided', (SELECT jsonb_agg(it) FROM synapse.voided it),
                               'orphans', (SELECT jsonb_agg(it ORDER BY id) FROM synapse.orphans it)) AS kept,
-           (SELECT coalesce(jsonb_agg(v), '[]') FROM synapse.schema_versions v) AS versions,
-           v_defaults AS defaults
+           (SELECT coalesce(jsonb_agg(v), '[]') FROM synapse.schema_versions v) AS versions
       FROM synapse.node n, synapse.present_placement p;
     ALTER TABLE synapse_restored.state ADD PRIMARY KEY (cell);
 END $$;

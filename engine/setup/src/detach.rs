@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 
 use crate::session::{holds, run};
 use crate::sweep::{Change, Pass, sweep};
-use crate::{Error, Result, drop_origin, drop_slot, origins};
+use crate::{Error, Result, drop_origin, drop_slot, origins, sql};
 
 /// How long a session may outlive its daemon. The server notices a closed connection only at the end of a statement.
 const LINGER_MAX: Duration = Duration::from_secs(5);
@@ -16,11 +16,8 @@ const WIDEN: &str = "DO $$ BEGIN IF to_regproc('synapse.widen_publications') IS 
 /// A join that was given up leaves OIDs reserved.
 const FREE_OIDS: &str =
     "DO $$ BEGIN IF to_regproc('synapse.adopt_oids') IS NOT NULL THEN PERFORM synapse.adopt_oids(NULL); END IF; END $$";
-/// A domain whose default draws keys would go with the schema, and take its columns along.
-const FREE_DOMAINS: &str = "DO $$ DECLARE v_domain regtype; BEGIN \
-    FOR v_domain IN SELECT objid FROM pg_depend JOIN pg_proc p ON (p.tableoid, p.oid) = (refclassid, refobjid) \
-        WHERE classid = 'pg_type'::regclass AND pronamespace = to_regnamespace('synapse') AND proname IN ('new_key', 'new_uuid') \
-    LOOP EXECUTE format('ALTER DOMAIN %s DROP DEFAULT', v_domain); END LOOP; END $$";
+const LEFT: &str = "SELECT ARRAY(SELECT oid::regprocedure::text FROM pg_proc WHERE pronamespace = to_regnamespace('synapse') ORDER BY 1), \
+    current_setting('synapse.dropped')::text[]";
 
 /// What [`detach`] removes.
 #[derive(Debug, Clone)]
@@ -49,6 +46,10 @@ pub struct Detached {
     pub released: Vec<Change>,
     /// Names of the replication origins that were dropped.
     pub origins: Vec<String>,
+    /// The functions that stay in the schema, because an object of the application needs them.
+    pub kept: Vec<String>,
+    /// The application's objects that are dropped with the schema, like `view public.lag`.
+    pub dropped: Vec<String>,
 }
 
 /// Undoes everything that [`crate::install`] and [`crate::ensure_origin`] did. Can be repeated, also after a crash
@@ -76,7 +77,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
         return Ok(detached);
     }
     let first = "DO $$ BEGIN IF to_regproc('synapse.show_in_dumps') IS NOT NULL THEN PERFORM synapse.show_in_dumps(); END IF; END $$; \
-                 DROP EVENT TRIGGER IF EXISTS synapse, synapse_drop, synapse_rename, synapse_column, synapse_code, synapse_shards, synapse_dump_1, synapse_dump_2; \
+                 DROP EVENT TRIGGER IF EXISTS synapse, synapse_drop, synapse_rename, synapse_column, synapse_code, synapse_shards, synapse_tracks, synapse_dump_1, synapse_dump_2; \
                  DROP EVENT TRIGGER IF EXISTS _synapse_2, _synapse_1, _synapse_0, zz_synapse_1, zz_synapse_2, zz_synapse_3, zz_synapse_4, zz_synapse_5, zz_synapse_6; \
                  DROP PUBLICATION IF EXISTS synapse;";
     run(client, "drop publication and event trigger", &[first]).await?;
@@ -86,12 +87,16 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
         }
     }
     detached.released = sweep(client, Pass::Release).await?;
-    run(
-        client,
-        "drop schema synapse",
-        &[WIDEN, FREE_OIDS, FREE_DOMAINS, "DROP SCHEMA IF EXISTS synapse CASCADE"],
-    )
-    .await?;
+    run(client, "drop schema synapse", &[WIDEN, FREE_OIDS, sql::LEAVE]).await?;
+    let left = client.query_one(LEFT, &[]).await;
+    let left = left.map_err(Error::doing("look what the schema synapse has left"))?;
+    (detached.kept, detached.dropped) = (left.get(0), left.get(1));
+    for object in &detached.dropped {
+        tracing::warn!(
+            object,
+            "an object is dropped with the schema synapse; hint: create it again"
+        );
+    }
     tracing::info!(
         released = detached.released.len(),
         origins = detached.origins.len(),

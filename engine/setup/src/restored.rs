@@ -41,6 +41,8 @@ pub struct Restored {
     pub cells: Vec<RestoredCell>,
     /// What has to change first.
     pub obstacles: Vec<String>,
+    /// The application's objects that were dropped with the schema `synapse`.
+    pub dropped: BTreeSet<String>,
     /// Whether the servers are ready for their daemons now.
     pub done: bool,
 }
@@ -111,10 +113,11 @@ pub async fn restore_cells(servers: &mut [Client], promoted: Promoted, confirm: 
         all.push(save_restored(server, &cell.point).await?);
     }
     let (cells, drawn): (Vec<_>, Vec<_>) = all.into_iter().map(|it| (it.cell, it.drawn)).unzip();
+    let mut restored = Restored { done: true, ..plan };
     for server in servers {
-        release_restored(server, &cells, &drawn).await?;
+        restored.dropped.extend(release_restored(server, &cells, &drawn).await?);
     }
-    Ok(Restored { done: true, ..plan })
+    Ok(restored)
 }
 
 /// Ends the move of a promoted server, rolls back what is still prepared, and saves what its next daemon needs. `point` says
@@ -143,11 +146,12 @@ pub async fn save_restored(server: &Client, point: &str) -> Result<Saved> {
     })
 }
 
-/// Tells a saved server the cells of its cluster and what each has drawn, and removes the old node from it.
+/// Tells a saved server the cells of its cluster and what each has drawn, and removes the old node from it. Returns
+/// [`Detached::dropped`](crate::Detached::dropped).
 ///
 /// # Errors
 /// PostgreSQL's own, and those of [`detach`].
-pub async fn release_restored(server: &mut Client, cells: &[String], drawn: &[String]) -> Result<()> {
+pub async fn release_restored(server: &mut Client, cells: &[String], drawn: &[String]) -> Result<Vec<String>> {
     let doing = || Error::doing("prepare a restored server");
     server.execute(SHARE, &[&cells, &drawn]).await.map_err(doing())?;
     let request = Detach {
@@ -158,8 +162,9 @@ pub async fn release_restored(server: &mut Client, cells: &[String], drawn: &[St
             displaced: true,
         },
     };
-    detach(server, &request).await?;
-    server.batch_execute(RESUME).await.map_err(doing())
+    let detached = detach(server, &request).await?;
+    server.batch_execute(RESUME).await.map_err(doing())?;
+    Ok(detached.dropped)
 }
 
 /// The counterpart, for a daemon that has recorded its node and its cell.

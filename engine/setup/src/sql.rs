@@ -111,6 +111,8 @@ const KIND_FACTS: &str = "UNION ALL SELECT object, 'kind', concat_ws(' ', upper(
 const DUMP: &str = include_str!("../sql/dump.sql");
 /// What a restored server does before it is detached.
 pub(crate) const RESTORED: &str = include_str!("../sql/restored.sql");
+/// The last step of a detach.
+pub(crate) const LEAVE: &str = include_str!("../sql/leave.sql");
 /// The publication.
 pub(crate) const PUBLICATION: &str = include_str!("../sql/publication.sql");
 /// Reads all tables and what is known about them, one JSON text in each row. `{version}` stands for [`VERSION`].

@@ -132,5 +132,7 @@ fn text(restored: &Restored) -> String {
             it.max_nodes
         )
     });
-    [cells, obstacles(&restored.obstacles), next.unwrap_or_default()].concat()
+    let dropped = |it| format!("{it} was dropped with the schema synapse. Create it again when the cluster runs.\n");
+    let dropped = restored.dropped.iter().map(dropped).collect();
+    [cells, obstacles(&restored.obstacles), dropped, next.unwrap_or_default()].concat()
 }

@@ -87,10 +87,6 @@ BEGIN
     PERFORM synapse.note_drawn(ARRAY[name], ARRAY[place], ARRAY[upto], false)
        FROM jsonb_to_recordset(s.all_drawn) AS d (name text, place integer, upto bigint)
       WHERE place >= 0 OR s.cell = 'main';
-    -- Version 0.2.0 has saved none.
-    FOR k IN SELECT value FROM jsonb_array_elements_text(to_jsonb(s) -> 'defaults') LOOP
-        EXECUTE k.value;
-    END LOOP;
     PERFORM synapse.copy_kinds(s.kinds);
     PERFORM synapse.adopt_sequence(sequence)
        FROM (SELECT DISTINCT sequence FROM synapse.drawn WHERE place >= 0) AS drawn;

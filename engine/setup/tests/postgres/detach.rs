@@ -30,6 +30,7 @@ async fn the_schema_is_what_it_was() {
 
         let detached = detach(&mut client, &PLAIN).await.unwrap();
         assert_eq!(detached.origins, ["synapse_n2_5"]);
+        assert_eq!(detached.dropped, [""; 0]);
         assert_eq!(server.dump("app").await, before);
         assert_eq!(
             value::<i64>(&client, "SELECT count(*) FROM pg_replication_origin").await,
@@ -41,6 +42,31 @@ async fn the_schema_is_what_it_was() {
             21
         );
         assert_eq!(detach(&mut client, &PLAIN).await.unwrap(), Detached::default());
+    }
+}
+
+#[tokio::test]
+async fn what_an_application_has_built_on_the_schema_stays_or_is_named() {
+    let built = "CREATE DOMAIN key AS uuid DEFAULT synapse.new_uuid('eu');
+        CREATE TABLE t (id bigint PRIMARY KEY, k key, s integer GENERATED ALWAYS AS (synapse.shard_of(id)) STORED);
+        CREATE INDEX ON t (synapse.shard_of(id));
+        CREATE POLICY p ON t AS RESTRICTIVE USING (synapse.shard_of(id) < 128);
+        CREATE VIEW shards AS SELECT synapse.shard_of(id) FROM t";
+    let on_tables = "CREATE VIEW synapse_lost AS TABLE synapse.skipped; CREATE VIEW outer_one AS TABLE synapse_lost";
+    for server in Server::each(FIT) {
+        let mut client = server.database("app").await;
+        install(&mut client, &wanted()).await.unwrap();
+        client.batch_execute(built).await.unwrap();
+        let before = server.dump("app").await;
+        client.batch_execute(on_tables).await.unwrap();
+
+        let detached = detach(&mut client, &PLAIN).await.unwrap();
+        assert_eq!(detached.kept, ["synapse.new_uuid(text)", "synapse.shard_of(bigint)"]);
+        assert_eq!(detached.dropped, ["view public.outer_one", "view public.synapse_lost"]);
+        let insert = "INSERT INTO t VALUES (7, NULL) RETURNING s = synapse.shard_of(7)";
+        assert!(value::<bool>(&client, insert).await);
+        install(&mut client, &wanted()).await.unwrap();
+        assert_eq!(server.dump("app").await, before);
     }
 }
 
