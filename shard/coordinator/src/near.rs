@@ -15,7 +15,9 @@ use crate::dispatcher::Turn;
 /// The statements that begin with these words change only their session or their transaction.
 const COMMANDS: &str = "abort begin commit deallocate discard end release reset rollback savepoint set start";
 /// A `SELECT` may have these words, besides constants, parameters and the names of its columns.
-const WORDS: &str = "as false null pg_catalog set_config text true";
+const WORDS: &str = "as false null pg_catalog set_config synapse text true";
+/// And these, with their schema. Each cell has the homes.
+const QUALIFIED: &str = "new_key new_uuid";
 
 /// Whether a text does the same in each cell. The answer may be a wrong no.
 pub(crate) fn is_alike(verdict: &Verdict, sql: &[u8]) -> bool {
@@ -47,7 +49,10 @@ fn names_nothing(mut sql: &[u8]) -> bool {
             (_, None) => is_among(COMMANDS, text) || is_among("select", text),
             (_, Some(first)) if is_among(COMMANDS, first) => true,
             (TokenKind::Word | TokenKind::QuotedName, _) => {
-                is_among(WORDS, text) || text.iter().all(u8::is_ascii_digit) || is_among("as", last)
+                is_among(WORDS, text)
+                    || last == b"." && is_among(QUALIFIED, text)
+                    || text.iter().all(u8::is_ascii_digit)
+                    || is_among("as", last)
             }
             (TokenKind::Sign, _) => b"(),.:".contains(&text[0]),
             (TokenKind::String | TokenKind::EscapeString | TokenKind::DollarString | TokenKind::Parameter, _) => true,

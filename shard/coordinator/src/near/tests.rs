@@ -9,11 +9,13 @@ fn only_settings_and_constants_name_nothing() {
         "select 1 AS one, 'a;b' AS \"two\";",
         "BEGIN ISOLATION LEVEL SERIALIZABLE; SET LOCAL app.org = 7",
         "SELECT pg_catalog.set_config('app.org', $1::text, true)",
+        "SELECT synapse.new_key('eu'), synapse.new_uuid($1)",
     ];
     let others = [
         "TABLE r",
         "SHOW port",
         "SELECT now()",
+        "SELECT new_key('eu')",
         "SELECT current_timestamp",
         "SELECT 1 AS a FROM r",
         "SELECT 1 AS a INTO u",
