@@ -39,7 +39,7 @@ restart_when_asked 4
 ready 4
 soon ctl 1 cell add b --confirm
 soon ctl 1 shard move 0-63 --to b --confirm
-soon is t sql 4 'SELECT bit_count(serves) = 64 FROM synapse.placement'
+soon is t sql 4 'SELECT bit_count(serves::bit(64)) = 64 FROM synapse.placement'
 more_are_sent
 touch enough
 wait $writing
@@ -54,7 +54,7 @@ kill $reading
 app 'INSERT INTO unit VALUES (1), (2); UPDATE item SET tenant = tenant + 1000 WHERE id <= 100'
 app 'DELETE FROM item WHERE id > 150; INSERT INTO item SELECT n + 1000, n + 2000, n FROM generate_series(151, 200) n'
 soon has_equal item unit outbox
-app 'BEGIN; INSERT INTO item VALUES (5000, 1, 5000); TRUNCATE item, unit; INSERT INTO item SELECT n, n, n FROM generate_series(1, 30) n; COMMIT'
+soon app 'BEGIN; INSERT INTO item VALUES (5000, 1, 5000); TRUNCATE item, unit; INSERT INTO item SELECT n, n, n FROM generate_series(1, 30) n; COMMIT'
 soon has_equal item unit
 # A row that is larger than a message between nodes, in cell b.
 far=$(app 'SELECT min(n) FROM generate_series(1, 999) n WHERE synapse.shard_of(n::bigint) < 64')
