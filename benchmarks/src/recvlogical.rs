@@ -19,13 +19,15 @@ pub(crate) fn command(bin: &Path, server: &PlainServer, major: u32, slot: &str, 
         .arg("-h")
         .arg(&server.socket_dir)
         .args(["-p", &server.port.to_string(), "-U", "postgres", "-d", DATABASE]);
-    discard(command.args(["--slot", slot]), major, until);
+    read(command.args(["--slot", slot]), major, Path::new("/dev/null"), until);
     command
 }
 
-/// The same for a command that names its server and slot.
-pub(crate) fn discard(command: &mut Command, major: u32, until: Option<Lsn>) {
-    command.args(["--start", "--file", "/dev/null", "--no-loop"]);
+/// The same for a command that names its server and slot, with the output in `file`.
+pub(crate) fn read(command: &mut Command, major: u32, file: &Path, until: Option<Lsn>) {
+    command
+        .args(["--start", "--no-loop", "--fsync-interval=0", "--file"])
+        .arg(file);
     let options = [
         format!("proto_version={}", protocol(major)),
         format!("publication_names={PUBLICATION}"),

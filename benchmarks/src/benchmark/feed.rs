@@ -1,5 +1,6 @@
-//! A change feed against a slot of one server. `pg_recvlogical` reads both, and discards what it reads.
+//! A change feed against a slot of one server. `pg_recvlogical` reads both.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -16,6 +17,8 @@ use crate::run::{Session, say};
 use crate::{cluster, fill, pgbench, sql};
 
 const CHANGES: Metric = Metric::higher("changes", "1/s").with_aim(Aim::RatioAtLeast(0.8));
+/// It shows that both sides have sent the same.
+const BYTES: Metric = Metric::lower("output for a transaction", "bytes");
 const LOSS: Metric = Metric::lower("transactions that writers lose", "%").with_aim(Aim::OursAtMost(5.0));
 const SLOT: &str = "consumer";
 /// Those of a TPC-B transaction.
@@ -33,7 +36,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let (transactions, seconds) = session.options.full_or_quick((100_000, 10), (10_000, 3));
     outcome.note(format!(
         "Ours: three nodes with quorum commit, and a feed through an endpoint. Native: a slot of one server without replication. \
-         `pg_recvlogical` reads a backlog of {transactions} pgbench TPC-B transactions from each, into /dev/null. Then pgbench \
+         `pg_recvlogical` reads a backlog of {transactions} pgbench TPC-B transactions from each, into a file. Then pgbench \
          runs {seconds} s without any feed or slot, {seconds} s while one is read, and the same again in the opposite order. \
          The consumer shares the machine."
     ));
@@ -42,13 +45,14 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         for side in session.options.sides(round) {
             say(&format!("  round {}, {}", round + 1, side.name()));
             let label = format!("feed-{}-{}", round + 1, side.name());
-            let wall = both.read_backlog(side, &label, transactions).await?;
+            let (wall, bytes) = both.read_backlog(side, &label, transactions).await?;
             outcome.add(
                 "backlog",
                 CHANGES,
                 side,
                 f64::from(transactions) * CHANGES_EACH / wall.as_secs_f64(),
             );
+            outcome.add("backlog", BYTES, side, f64::from(bytes) / f64::from(transactions));
             let mut rates = [0.0; 2];
             for (turn, is_read) in [false, true, true, false].into_iter().enumerate() {
                 let (label, time) = (format!("{label}-{turn}"), Duration::from_secs(seconds));
@@ -105,9 +109,9 @@ impl<'a> Both<'a> {
         Ok(command)
     }
 
-    fn reader(&self, side: Side, until: Option<Lsn>) -> anyhow::Result<Command> {
+    fn reader(&self, side: Side, file: &Path, until: Option<Lsn>) -> anyhow::Result<Command> {
         let mut command = self.consumer(side, &[])?;
-        recvlogical::discard(&mut command, self.session.server.major(), until);
+        recvlogical::read(&mut command, self.session.server.major(), file, until);
         Ok(command)
     }
 
@@ -148,7 +152,7 @@ impl<'a> Both<'a> {
         self.ctl(label, &["wait", "--timeout", "10m"]).await.map(|()| tps)
     }
 
-    async fn read_backlog(&self, side: Side, label: &str, transactions: u32) -> anyhow::Result<Duration> {
+    async fn read_backlog(&self, side: Side, label: &str, transactions: u32) -> anyhow::Result<(Duration, u32)> {
         self.create(side, label).await?;
         self.load(side, label, Length::Transactions(transactions), Commit::Asynchronous)
             .await?;
@@ -170,12 +174,15 @@ impl<'a> Both<'a> {
             .await?
         };
         let end = end.parse().ok().with_context(|| format!("{end} is no position"))?;
+        let file = self.session.place("changes");
         let ran = self
             .session
             .raw
-            .run(&format!("{label}-read"), &mut self.reader(side, Some(end))?)
+            .run(&format!("{label}-read"), &mut self.reader(side, &file, Some(end))?)
             .await?;
-        self.remove(side, label).await.map(|()| ran.wall)
+        let bytes = u32::try_from(std::fs::metadata(&file)?.len())?;
+        std::fs::remove_file(&file)?;
+        self.remove(side, label).await.map(|()| (ran.wall, bytes))
     }
 
     /// Returns the transactions a second.
@@ -184,7 +191,7 @@ impl<'a> Both<'a> {
             return self.load(side, label, Length::Time(time), Commit::Durable).await;
         }
         self.create(side, label).await?;
-        let mut reader = self.reader(side, None)?.spawn()?;
+        let mut reader = self.reader(side, Path::new("/dev/null"), None)?.spawn()?;
         let tps = self.load(side, label, Length::Time(time), Commit::Durable).await?;
         anyhow::ensure!(reader.try_wait()?.is_none(), "pg_recvlogical has ended");
         reader.kill().await?;
