@@ -97,6 +97,17 @@ fn the_deciding_branch_truncates_all_tables_at_once() {
 }
 
 #[test]
+fn a_row_between_two_truncates_comes_after_the_first() {
+    let mut branches = vec![ChangeSet::new(); 2];
+    let (truncate, insert) = (OpCode::Truncate, OpCode::Insert);
+    for (branch, op) in [(0, truncate), (0, insert), (0, truncate), (1, truncate), (1, truncate)] {
+        push(&mut branches[branch], "t", op, 1);
+    }
+    let inserts = Vec::from_iter(woven(&branches).iter().map(|it| matches!(it, Change::Insert { .. })));
+    assert_eq!(inserts, [false, true, false]);
+}
+
+#[test]
 fn the_commands_of_consumers_are_read_and_others_refused() {
     for (text, wanted) in [
         ("identify_system;", "Identify"),

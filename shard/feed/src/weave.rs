@@ -1,8 +1,8 @@
 //! Makes one transaction of the branches of a commit in several cells.
 //!
 //! No journal says how their statements have alternated. Each branch keeps its order, and they take turns so that a consumer
-//! ends with the right rows: a key is inserted after other branches have deleted it, as when a row changes its cell. A table is
-//! truncated once, by the last branch that comes to it.
+//! ends with the right rows: a key is inserted after other branches have deleted it, as when a row changes its cell. Each `TRUNCATE`
+//! is sent once, by the last branch that comes to it.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -37,7 +37,7 @@ enum Harm {
 /// Gets only the changes that are sent: first all of them, to [`Weave::note`], and then each in its turn.
 #[derive(Debug)]
 pub struct Weave {
-    due: Vec<HashMap<Due, u64>>,
+    due: Vec<HashMap<Due, i64>>,
     last: usize,
 }
 
@@ -71,8 +71,14 @@ impl Weave {
         for due in dues(change) {
             self.due[branch].entry(due).and_modify(|count| *count -= 1);
         }
-        !matches!(change, Change::Truncate { .. })
-            || !self.others_have(branch, Due::Truncate(hash(change.relation(), None)))
+        !matches!(change, Change::Truncate { .. }) || self.truncates_ahead(branch, hash(change.relation(), None)) <= 0
+    }
+
+    /// How many truncates of the table this branch has passed that the slowest other one has not.
+    fn truncates_ahead(&self, branch: usize, table: u64) -> i64 {
+        let left = |at: usize| self.due[at].get(&Due::Truncate(table)).copied().unwrap_or(0);
+        let others = (0..self.due.len()).filter(|other| *other != branch);
+        others.map(left).max().unwrap_or(0) - left(branch)
     }
 
     fn has(&self, branch: usize, due: Due) -> bool {
@@ -85,14 +91,13 @@ impl Weave {
 
     fn harm(&self, branch: usize, change: &Change<'_>) -> Harm {
         let table = hash(change.relation(), None);
-        if !self.has(branch, Due::Truncate(table)) && self.others_have(branch, Due::Truncate(table)) {
+        let ahead = self.truncates_ahead(branch, table);
+        if ahead > 0 {
             return Harm::Truncated;
         }
         let new = match change {
             Change::Insert { new, .. } | Change::Update { old: Some(_), new, .. } => new,
-            Change::Truncate { .. }
-                if branch + 1 == self.due.len() && self.others_have(branch, Due::Truncate(table)) =>
-            {
+            Change::Truncate { .. } if branch + 1 == self.due.len() && ahead == 0 => {
                 return Harm::Early;
             }
             Change::Update { old: None, .. } | Change::Delete { .. } | Change::Truncate { .. } => return Harm::None,
