@@ -38,7 +38,7 @@ pub struct Summary {
     pub lsn: Lsn,
     /// Its hybrid time.
     pub time: Hlc,
-    /// All its changes. Each takes a position, whoever reads it.
+    /// The number of its changes. Each advances the position, also if no consumer gets it.
     pub changes: u64,
     /// Whether it has something that a consumer may want.
     pub is_wanted: bool,
