@@ -42,7 +42,7 @@ BEGIN
     IF NOT FOUND OR v_noted.state NOT IN ('own', 'cached') THEN
         RETURN NULL;
     END IF;
-    EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', v_of.sequence::regclass, v_of.sign * v_of.step);
+    PERFORM synapse.alter_sequence(v_of.sequence);
     EXECUTE format('SELECT last_value, is_called FROM %s', v_of.sequence::regclass) INTO v_last, v_called;
     v_next := v_of.sign * v_last::numeric + CASE WHEN v_called THEN v_of.step ELSE 0 END;
     v_at := v_of.sign * p_last::numeric;

@@ -14,6 +14,31 @@ EXCEPTION WHEN no_data_found OR data_corrupted OR undefined_file THEN
     EXECUTE v_read INTO STRICT last_value, is_called;
 END $$;
 
+-- ALTER SEQUENCE, by default one that changes nothing: nextval waits for it, and sessions forget their caches. So that
+-- an application's SELECT never meets the old file, it takes a lock that readers wait for too, unless this transaction
+-- has replaced the file already. LOCK refuses sequences, but OWNER TO takes that lock.
+CREATE OR REPLACE FUNCTION synapse.alter_sequence(p_sequence regclass, p_options text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_was record;
+BEGIN
+    SELECT c.xmin, c.relowner::regrole AS owner, synapse.is_own_xid(c.xmin) AND synapse.is_own_xid(s.xmin) AS is_new
+      INTO v_was
+      FROM pg_class c JOIN pg_sequence s ON s.seqrelid = c.oid
+     WHERE c.oid = p_sequence;
+    IF NOT FOUND THEN
+        RAISE undefined_table USING MESSAGE = format('sequence %s was dropped meanwhile', p_sequence);
+    ELSIF NOT v_was.is_new THEN
+        EXECUTE format('ALTER SEQUENCE %s OWNER TO %s', p_sequence, v_was.owner);
+        IF (SELECT NOT xmin = v_was.xmin AND synapse.is_own_xid(xmin) FROM pg_class WHERE oid = p_sequence) THEN
+            RAISE lock_not_available USING MESSAGE = format('sequence %s got another owner meanwhile', p_sequence);
+        END IF;
+    END IF;
+    EXECUTE (SELECT format('ALTER SEQUENCE %s %s', p_sequence, coalesce(p_options, 'INCREMENT BY ' || seqincrement))
+               FROM pg_sequence WHERE seqrelid = p_sequence);
+END $$;
+
 -- The number before its next one, and whether that was drawn.
 CREATE OR REPLACE FUNCTION synapse.position_of(p_sequence oid, OUT at bigint, OUT called boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -90,7 +115,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN true;
     ELSIF p_lock THEN
-        EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', p_sequence::regclass, v_of.sign * v_of.step);
+        PERFORM synapse.alter_sequence(p_sequence);
     END IF;
     UPDATE synapse.reserved SET counts = 'node'
      WHERE sequence = p_sequence AND counts = v_noted.counts AND NOT synapse.is_writer();
@@ -177,7 +202,7 @@ BEGIN
             RETURN NULL;
         END IF;
         EXIT WHEN v_round = 2 OR NOT p_lock;
-        EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', p_sequence::regclass, v_of.sign * v_of.step);
+        PERFORM synapse.alter_sequence(p_sequence);
     END LOOP;
     IF v_begin.own AND NOT p_lock THEN
         RETURN NULL;

@@ -378,11 +378,11 @@ BEGIN
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s MINVALUE %s MAXVALUE %s START WITH %s', p_sequence::regclass,
+    PERFORM synapse.alter_sequence(p_sequence, format('INCREMENT BY %s MINVALUE %s MAXVALUE %s START WITH %s',
         CASE WHEN v_now.seqincrement = v_noted.our_increment THEN v_noted.increment ELSE v_now.seqincrement END,
         CASE WHEN v_now.seqmin = v_noted.our_min THEN v_noted.min ELSE v_now.seqmin END,
         CASE WHEN v_now.seqmax = v_noted.our_max THEN v_noted.max ELSE v_now.seqmax END,
-        CASE WHEN v_now.seqstart = v_noted.our_start THEN v_noted.start ELSE v_now.seqstart END);
+        CASE WHEN v_now.seqstart = v_noted.our_start THEN v_noted.start ELSE v_now.seqstart END));
     DELETE FROM synapse.sequences WHERE sequence = p_sequence;
     SELECT * INTO v_of FROM synapse.counting WHERE sequence = p_sequence;
     IF NOT FOUND THEN

@@ -251,8 +251,7 @@ DECLARE
 BEGIN
     PERFORM synapse.end_blocks(ARRAY[p_name]);
     IF p_back AND EXISTS (SELECT FROM synapse.blocks WHERE sequence = v_sequence) THEN
-        EXECUTE (SELECT format('ALTER SEQUENCE %s INCREMENT BY %s', v_sequence, seqincrement)
-                   FROM pg_sequence WHERE seqrelid = v_sequence);
+        PERFORM synapse.alter_sequence(v_sequence);
     END IF;
     RETURN synapse.highest_id(v_sequence, p_after, p_upto);
 END $$;
@@ -260,7 +259,7 @@ END $$;
 -- A TRUNCATE in main has restarted this sequence.
 CREATE OR REPLACE FUNCTION synapse.restart_borrowed(p_sequence regclass) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
-AS $$ BEGIN EXECUTE format('ALTER SEQUENCE %s RESTART', p_sequence); END $$;
+AS $$ BEGIN PERFORM synapse.alter_sequence(p_sequence, 'RESTART'); END $$;
 
 -- The sequences for which this cell should have spare numbers, and those for which it has some.
 CREATE OR REPLACE FUNCTION synapse.wanted_spares()

@@ -122,8 +122,7 @@ BEGIN
         IF v_at >= p_number OR (synapse.own_window(v_of, v_at + v_of.step)).high < p_number THEN
             RETURN;
         ELSIF v_round = 1 THEN
-            -- nextval waits for this lock, and sessions forget their caches.
-            EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', v_of.sequence::regclass, v_of.sign * v_of.step);
+            PERFORM synapse.alter_sequence(v_of.sequence);
         ELSE
             PERFORM synapse.set_position(
                         v_of, least(v_at + v_of.step * div(p_number - v_at + 2 * v_of.step - 1, v_of.step), v_of.high));

@@ -167,6 +167,29 @@ async fn a_long_transaction_that_uses_a_sequence_does_not_keep_it_in_another_nod
 }
 
 #[tokio::test]
+async fn a_transaction_that_reads_a_sequence_finds_its_row_while_it_is_moved() {
+    const READ: &str = "SELECT coalesce((SELECT last_value FROM s), -1)";
+    for server in Server::each(FIT) {
+        let mut client = server.database("app").await;
+        client.batch_execute("CREATE SEQUENCE s").await.unwrap();
+        install(&mut client, &wanted_as("n2", 1)).await.unwrap();
+        let reader = server.connect("app").await;
+        // A prepared statement takes no new lock, so its session would not hear of a new file.
+        let read = reader.prepare(READ).await.unwrap();
+        reader.batch_execute("SELECT setval('s', 200)").await.unwrap();
+        reader.batch_execute("BEGIN").await.unwrap();
+        assert_eq!(reader.query_one(&read, &[]).await.unwrap().get::<_, i64>(0), 200);
+        let changes = align_sequences(&mut client).await.unwrap();
+        assert_eq!(changes[0].outcome, Outcome::Disjoint);
+        assert!(reader.query_one(&read, &[]).await.unwrap().get::<_, i64>(0) >= 10_000_000);
+
+        // The owner's own statement does not wait for that reader, as on one server.
+        client.batch_execute("ALTER SEQUENCE s RESTART").await.unwrap();
+        assert!(draw(&client, "s", 1).await[0] > 10_000_000);
+    }
+}
+
+#[tokio::test]
 async fn a_truncate_that_restarts_goes_back_to_the_start_of_the_nodes_own_values() {
     for server in Server::each(FIT) {
         let mut nodes = three(&server, "CREATE TABLE t (id serial PRIMARY KEY, v text)").await;
