@@ -11,7 +11,8 @@ use crate::raw::Raw;
 
 const SCHEMA: &str = "CREATE TABLE orders (id serial PRIMARY KEY, k int NOT NULL, code uuid UNIQUE);
     SELECT synapse.shard_table('orders', 'k')";
-const POSITION: &str = "SELECT last_value FROM synapse.read_sequence('orders_id_seq')";
+/// It stands at the last imported id, or a little beyond if it has leapt over the spare numbers of a slow cell.
+const HAS_PASSED: &str = "SELECT last_value BETWEEN 30000 AND 36000 FROM synapse.read_sequence('orders_id_seq')";
 const TABLES: &str = include_str!("ids.sql");
 const SHARD: &str = "SELECT synapse.shard_table(it, 'org') FROM unnest('{task, note, bill, event, seen, job, line, mail, visit}'::regclass[]) AS it; \
     SELECT synapse.shard_table('firm', 'id')";
@@ -266,18 +267,14 @@ async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_k
     // All these rows lie in `b`. The lone one far ahead costs no numbers.
     let import = "INSERT INTO orders SELECT n, 1 FROM generate_series(1, 30000) AS n UNION ALL SELECT 900000000, 1";
     cluster.cell_client("b1").await.value(import).await;
-    cluster.until_value("n1", POSITION, "30000").await;
+    cluster.until_value("n1", HAS_PASSED, "t").await;
     client.value("SELECT setval('orders_id_seq', 1)").await;
-    cluster.until_value("n1", POSITION, "30000").await;
-    assert_eq!(
-        client.value("INSERT INTO orders (k) VALUES (2) RETURNING id").await,
-        "30001"
-    );
+    cluster.until_value("n1", HAS_PASSED, "t").await;
+    let insert = "INSERT INTO orders (k) VALUES (2) RETURNING id";
+    let id: i64 = client.value(insert).await.parse().unwrap();
+    assert!((30_001..40_000).contains(&id), "{id}");
     client.value("SELECT setval('orders_id_seq', 40000)").await;
-    assert_eq!(
-        client.value("INSERT INTO orders (k) VALUES (2) RETURNING id").await,
-        "40001"
-    );
+    assert_eq!(client.value(insert).await, "40001");
 
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
 
