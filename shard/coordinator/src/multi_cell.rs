@@ -29,7 +29,7 @@ use synapse_shard_planner::{Ending, Plan};
 use synapse_shard_relay::{
     Arguments, Bound, NO_ARGUMENTS, Problem, Results, Room, Sent, Shape, Stalled, Status, effects, inspect,
 };
-use synapse_shard_sql::{Claims, Route};
+use synapse_shard_sql::{Claims, Obstacle, Route};
 
 use crate::checks::Check;
 use crate::coordinator::Task;
@@ -265,20 +265,23 @@ impl FinalQuery {
         routed: Routed,
     ) -> Result<Option<Check>, Stalled> {
         let Routed::Whole(check) = routed else {
-            let (what, hint) = match verdict.route.as_ref().and_then(|route| route.main.as_ref()) {
-                Some(name) => (
+            let route = verdict.route.as_deref();
+            let (what, hint) = match route.map_or((None, None), |it| (it.obstacle.as_ref(), it.main.as_ref())) {
+                (Some(it @ Obstacle::Ambiguous(_)), _) => (it.what(), it.hint()),
+                (_, Some(name)) => (
                     format!("the INSERT needs the cell main for {name}, and has rows of another cell"),
-                    "Call a function in a statement of its own, or write its nextval into the INSERT or a default.",
+                    "Call a function in a statement of its own, or write its nextval into the INSERT or a default."
+                        .to_owned(),
                 ),
-                None => (
+                (_, None) => (
                     "the INSERT has a subquery or a LIMIT, and its rows lie in several cells or have no plain key"
                         .to_owned(),
-                    "Send a statement for each shard key, or use INSERT ... SELECT.",
+                    "Send a statement for each shard key, or use INSERT ... SELECT.".to_owned(),
                 ),
             };
             return turn
                 .binding
-                .refuse_statement(Problem::new("0A000", what).hint(hint))
+                .refuse_statement(Problem::new("0A000", what).hint(&hint))
                 .map(|()| None);
         };
         effects::provide_for(&mut turn.binding, verdict)?;
