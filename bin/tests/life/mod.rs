@@ -156,6 +156,11 @@ fn a_feed_brings_a_subscriber_through_a_failover_and_is_lost_before_it_stops_wri
 }
 
 #[test]
+fn a_subscriber_of_two_cells_gets_what_that_of_one_server_gets() {
+    tell(7900, &[PATIENT, include_str!("one_feed.sh")]);
+}
+
+#[test]
 fn debezium_gets_each_row_of_an_outbox_through_a_failover_and_a_move() {
     tell(
         9700,

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use synapse_engine_change::{Block, ChangeSet, Column, Identity, Relation};
+use synapse_engine_change::{Block, ChangeSet, Column, Full, Identity, OpCode, Relation, Value};
 use synapse_engine_cluster::feeds::Holds;
 use synapse_engine_identity::{Origin, VersionVector};
-use synapse_shard_feed::{DEPARTS, MERGED, MESSAGES, MOVE, ONE_CELL, SCHEMA};
+use synapse_shard_feed::{DEPARTS, MERGED, MESSAGES, MOVE, ONE_CELL, PUBLISHED, SCHEMA, TRUNCATES};
 use synapse_wal_types::Lsn;
 
 use crate::shared::Shared;
@@ -73,11 +73,24 @@ pub fn merged_prefix(shared: &Shared) -> Option<String> {
     exist(shared).then(|| format!("{}{MERGED_SUFFIX}", shared.prefix))
 }
 
+/// Says where a `TRUNCATE` begins, and whether it has `CASCADE`. The changes of its tables say neither.
+///
+/// # Errors
+/// When the set is full.
+pub fn mark_truncate(shared: &Shared, set: &mut ChangeSet, cascade: bool, xid: u32) -> Result<(), Full> {
+    if !exist(shared) {
+        return Ok(());
+    }
+    let content = if cascade { &b"cascade"[..] } else { &[] };
+    let values = [Value::Text(TRUNCATES.as_bytes()), Value::Binary(content)];
+    set.push(&MESSAGE, OpCode::Insert, xid, values)
+}
+
 /// The prefix under which a transactional message is journalled, if it is.
 #[must_use]
 pub fn journalled_prefix<'a>(shared: &Shared, prefix: &'a str) -> Option<&'a str> {
     let journalled = match prefix.strip_prefix(SCHEMA).map(|rest| rest.bytes().next()) {
-        Some(_) if [ONE_CELL, DEPARTS].contains(&prefix) => Some(prefix),
+        Some(_) if [ONE_CELL, DEPARTS, PUBLISHED].contains(&prefix) => Some(prefix),
         Some(None | Some(b'-' | b'.' | b':')) => match prefix.strip_prefix(&shared.prefix)? {
             MOVE_SUFFIX => Some(MOVE),
             MERGED_SUFFIX => Some(MERGED),

@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 
 use synapse_engine_context::clock;
-use synapse_shard_feed::{Encoder, Round, Span, Weave, message_of};
+use synapse_shard_feed::{Encoder, Round, Span, Weave, begins_truncate, message_of};
 use synapse_wal_types::Lsn;
 use tokio::sync::{mpsc, watch};
 
 use crate::error::Error;
-use crate::publications::Publications;
+use crate::publications::{Publications, check, sent};
 use crate::source::{Branch, Source, Txn};
 use crate::store::Store;
 
@@ -26,8 +26,6 @@ pub(crate) struct Sender {
     pub(crate) position: Lsn,
     pub(crate) pieces: mpsc::Sender<Piece>,
     pub(crate) encoder: Encoder,
-    /// The version of the publications that is loaded.
-    pub(crate) version: Option<u64>,
 }
 
 impl Sender {
@@ -64,10 +62,7 @@ impl Sender {
             if span.commit < self.position {
                 continue;
             }
-            if txn.published.is_some() || self.version != Some(before) {
-                self.publications.load(&self.store.0, before, version).await?;
-                self.version = txn.published.is_none().then_some(version);
-            }
+            self.publications.begin(before, version);
             self.transaction(walk.source, txn, span).await?;
             self.position = span.end;
         }
@@ -88,28 +83,34 @@ impl Sender {
         self.encoder.begin(span, deciding.committed);
         let count = branches.len();
         for branch in &mut branches {
-            self.prepare(source, branch, count).await?;
+            self.prepare(source, branch).await?;
         }
         for _ in 0..txn.changes {
             let heads = branches.iter().enumerate().filter_map(|(at, branch)| {
                 let head = branch.head()?;
-                Some((at, self.publications.sent(branch, &head).map(|_| head)))
+                Some((at, sent(branch, &head).map(|_| head)))
             });
             let at = weave.as_ref().map_or(Some(0), |weave| weave.choose(heads));
             let next = at.and_then(|at| Some((at, branches[at].head()?)));
             let (at, change) = next.ok_or(Error::Misfit(span.begin))?;
-            self.publications.check(&branches[at], &change, count)?;
-            match (self.publications.sent(&branches[at], &change), message_of(&change)) {
-                (Some(sent), _) if weave.as_mut().is_none_or(|it| it.pass(at, &change)) => {
-                    self.encoder.change(&sent.table, &change);
+            check(&branches[at], &change, count)?;
+            match (
+                sent(&branches[at], &change),
+                message_of(&change),
+                begins_truncate(&change),
+            ) {
+                (Some(table), ..) if weave.as_mut().is_none_or(|it| it.pass(at, &change)) => {
+                    self.encoder.change(table, &change);
                 }
-                (_, Some((prefix, content))) if self.messages => self.encoder.message(prefix, content),
+                (_, Some((prefix, content)), _) if self.messages => self.encoder.message(prefix, content),
+                (.., Some(cascades)) if at + 1 == count => {
+                    weave.iter_mut().for_each(Weave::begin_truncate);
+                    self.encoder.begin_truncate(cascades);
+                }
                 _ => self.encoder.skip(),
             }
             branches[at].pass();
-            if branches[at].head().is_none() {
-                self.prepare(source, &mut branches[at], count).await?;
-            }
+            self.prepare(source, &mut branches[at]).await?;
             if self.encoder.out.len() > PIECE_BYTES {
                 self.flush().await;
             }
@@ -120,12 +121,12 @@ impl Sender {
 
     /// Reads the branches once ahead.
     async fn weave(&mut self, source: &Source, mut branches: Vec<Branch>) -> Result<Weave, Error> {
-        let (mut weave, count) = (Weave::new(branches.len()), branches.len());
+        let mut weave = Weave::new(branches.len());
         for (at, branch) in branches.iter_mut().enumerate() {
             loop {
-                self.prepare(source, branch, count).await?;
+                self.prepare(source, branch).await?;
                 let Some(change) = branch.head() else { break };
-                if self.publications.sent(branch, &change).is_some() {
+                if sent(branch, &change).is_some() {
                     weave.note(at, &change);
                 }
                 branch.pass();
@@ -134,9 +135,11 @@ impl Sender {
         Ok(weave)
     }
 
-    async fn prepare(&mut self, source: &Source, branch: &mut Branch, at_once: usize) -> Result<(), Error> {
+    /// Makes the next change of a branch known.
+    async fn prepare(&mut self, source: &Source, branch: &mut Branch) -> Result<(), Error> {
         source.refill(branch).await?;
-        self.publications.learn(&self.store.0, &branch.block, at_once).await
+        branch.table = self.publications.table(&self.store.0, branch).await?;
+        Ok(())
     }
 
     async fn flush(&mut self) {

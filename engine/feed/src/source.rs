@@ -15,6 +15,7 @@ use synapse_wal_types::{Lsn, PgTimestamp};
 use crate::error::Error;
 use crate::member::{Blocks, Question, Range};
 use crate::node::{ANSWER_MAX, Node};
+use crate::publications::Sent;
 use crate::unmerged;
 
 /// A sender waits through the failover of another cell.
@@ -66,6 +67,8 @@ pub(crate) struct Branch {
     pub(crate) committed: PgTimestamp,
     pub(crate) block: Arc<Block>,
     pub(crate) marks: Marks,
+    /// What the consumer gets of the table of its next change.
+    pub(crate) table: Option<Arc<Sent>>,
     left: Changes<usize>,
     part: Part,
 }
@@ -83,6 +86,7 @@ impl Branch {
             lsn: txn.lsn,
             committed: txn.commit_ts,
             marks: Marks::default(),
+            table: None,
             left: txn.changes.clone(),
             part: txn.part,
             block,

@@ -61,7 +61,6 @@ pub(crate) async fn run(registry: &Arc<Registry>, client: &mut Side, role: &str,
         position: confirmed.max(start.from),
         pieces,
         encoder: Encoder::default(),
-        version: None,
     };
     tracing::info!(feed = name, role, position = %sender.position, "a consumer reads a feed");
     let stream = Stream {

@@ -102,7 +102,24 @@ BEGIN
         END IF;
         INSERT INTO synapse.feed_publications
         SELECT p.name, coalesce(max(version), 0) + 1, p.now FROM synapse.feed_publications;
+        PERFORM synapse.note('published', 'on')
+          WHERE jsonb_build_array(p.was, p.now) @? '$[*].tables[*] ? (@.sharded == true)';
     END LOOP;
+END $$;
+
+-- Tells the other cells of a new version that concerns their rows, so that each branch says which changes come after
+-- it. On a server's own port, a statement about a publication is in no transaction of several cells.
+CREATE OR REPLACE FUNCTION synapse.keep_published() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF synapse.noted('published', NULL) IS NULL
+       OR synapse.noted('broadcasts', NULL) IS NULL AND current_query() ~* '\mpublication\M' THEN
+        RETURN;
+    ELSIF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('a change of a publication') THEN
+        PERFORM synapse.keep('published', to_jsonb(max(version))) FROM synapse.feed_publications;
+    END IF;
+    PERFORM synapse.note('published', NULL);
 END $$;
 
 -- For the daemon. Returns a publication that does not exist.
@@ -130,7 +147,7 @@ BEGIN
     IF current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
        AND (SELECT bool_and(schema_name IS NOT DISTINCT FROM 'pg_temp') FROM pg_event_trigger_ddl_commands())
            IS NOT TRUE THEN
-        PERFORM synapse.note_publications();
+        PERFORM synapse.note_publications(), synapse.keep_published();
     END IF;
 END $$;
 

@@ -67,8 +67,9 @@ pub struct Encoder {
     position: Lsn,
     has_begun: bool,
     described: HashMap<[u8; 4], Arc<Table>>,
-    /// Consecutive truncations are one statement: its tables, and whether it restarts their sequences.
+    /// The `TRUNCATE` that is being read: its tables, and whether it restarts their sequences.
     truncated: (Vec<Arc<Table>>, bool),
+    cascades: bool,
 }
 
 impl Default for Encoder {
@@ -82,19 +83,28 @@ impl Default for Encoder {
             has_begun: false,
             described: HashMap::new(),
             truncated: (Vec::new(), false),
+            cascades: false,
         }
     }
 }
 
 impl Encoder {
-    /// The next transaction. Each of its changes is then passed to one of the next three methods.
+    /// The next transaction. Each of its changes is then passed to one of the next four methods.
     pub fn begin(&mut self, span: Span, committed: PgTimestamp) {
-        (self.span, self.committed, self.position, self.has_begun) = (span, committed, span.begin, false);
+        (self.span, self.committed, self.position) = (span, committed, span.begin);
+        (self.has_begun, self.cascades) = (false, false);
     }
 
     /// A change that the consumer does not get.
     pub fn skip(&mut self) {
         self.position.0 += 1;
+    }
+
+    /// The mark before the tables of a `TRUNCATE`.
+    pub fn begin_truncate(&mut self, cascades: bool) {
+        self.end_truncation();
+        self.cascades = cascades;
+        self.skip();
     }
 
     /// A transactional logical message.
@@ -167,7 +177,7 @@ impl Encoder {
         let mut is_whole = |table: &Table| parts.remove(&table.name).is_some_and(|it| it.len() >= table.partitions);
         let oids = Vec::from_iter(tables.iter().filter(|it| is_whole(it)).map(|it| self.describe(it)));
         if !oids.is_empty() {
-            let options = [u8::from(self.truncated.1) << 1];
+            let options = [u8::from(self.truncated.1) << 1 | u8::from(self.cascades)];
             self.item(&[b"T", &length(oids.len()), &options, &oids.concat()]);
         }
         self.skip();

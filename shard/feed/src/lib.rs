@@ -28,7 +28,7 @@ mod weave;
 
 pub use command::{Command, Refusal, Snapshot, Start};
 pub use encoder::{Actions, Attribute, Encoder, Table};
-pub use marks::{DEPARTS, MERGED, Marks, ONE_CELL, message_of};
+pub use marks::{DEPARTS, MERGED, Marks, ONE_CELL, PUBLISHED, TRUNCATES, begins_truncate, message_of};
 pub use round::{Reach, Round, Span, Step};
 pub use sequencer::{CellGone, Host, Look, Sequencer, Summaries};
 pub use summary::{Id, MESSAGES, MOVE, SCHEMA, Summary, Tie};

@@ -105,7 +105,7 @@ impl Row<'_> {
         }
     }
 
-    fn get<T: std::str::FromStr>(&self, column: &str) -> Option<T> {
+    pub(crate) fn get<T: std::str::FromStr>(&self, column: &str) -> Option<T> {
         self.text(column)?.parse().ok()
     }
 

@@ -97,6 +97,19 @@ fn the_deciding_branch_truncates_all_tables_at_once() {
 }
 
 #[test]
+fn no_row_of_another_branch_divides_a_truncate() {
+    let mut branches = vec![ChangeSet::new(); 2];
+    // The deciding branch has the turn, because the other waits for its delete.
+    push(&mut branches[1], "sharded", OpCode::DeleteKey, 1);
+    push(&mut branches[0], "sharded", OpCode::Insert, 1);
+    for (branch, table) in [(0, "sharded"), (1, "unsharded"), (1, "sharded")] {
+        push(&mut branches[branch], table, OpCode::Truncate, 0);
+    }
+    let truncates = Vec::from_iter(woven(&branches).iter().map(|it| matches!(it, Change::Truncate { .. })));
+    assert_eq!(truncates, [false, false, true, true]);
+}
+
+#[test]
 fn a_row_between_two_truncates_comes_after_the_first() {
     let mut branches = vec![ChangeSet::new(); 2];
     let (truncate, insert) = (OpCode::Truncate, OpCode::Insert);

@@ -39,6 +39,8 @@ enum Harm {
 pub struct Weave {
     due: Vec<HashMap<Due, i64>>,
     last: usize,
+    /// The deciding branch is amid the tables of one `TRUNCATE`.
+    is_truncating: bool,
 }
 
 impl Weave {
@@ -48,6 +50,7 @@ impl Weave {
         Weave {
             due: vec![HashMap::new(); branches],
             last: 0,
+            is_truncating: false,
         }
     }
 
@@ -68,10 +71,16 @@ impl Weave {
     /// The branch goes past its change. Returns whether the consumer gets it.
     pub fn pass(&mut self, branch: usize, change: &Change<'_>) -> bool {
         self.last = branch;
+        self.is_truncating = branch + 1 == self.due.len() && matches!(change, Change::Truncate { .. });
         for due in dues(change) {
             self.due[branch].entry(due).and_modify(|count| *count -= 1);
         }
         !matches!(change, Change::Truncate { .. }) || self.truncates_ahead(branch, hash(change.relation(), None)) <= 0
+    }
+
+    /// The deciding branch comes to another `TRUNCATE`.
+    pub fn begin_truncate(&mut self) {
+        self.is_truncating = false;
     }
 
     /// How many truncates of the table this branch has passed that the slowest other one has not.
@@ -97,7 +106,7 @@ impl Weave {
         }
         let new = match change {
             Change::Insert { new, .. } | Change::Update { old: Some(_), new, .. } => new,
-            Change::Truncate { .. } if branch + 1 == self.due.len() && ahead == 0 => {
+            Change::Truncate { .. } if branch + 1 == self.due.len() && (ahead == 0 || !self.is_truncating) => {
                 return Harm::Early;
             }
             Change::Update { old: None, .. } | Change::Delete { .. } | Change::Truncate { .. } => return Harm::None,

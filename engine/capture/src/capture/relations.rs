@@ -7,7 +7,7 @@ use std::sync::Arc;
 use synapse_engine_change::{ChangeSet, OpCode, Relation};
 use synapse_engine_context::converted;
 use synapse_engine_context::error::Error;
-use synapse_engine_context::feeds::is_message;
+use synapse_engine_context::feeds::{is_message, mark_truncate};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::tables::{self, from_relation};
 use synapse_engine_plan::Mapping;
@@ -69,7 +69,10 @@ impl Relations {
                 }
                 from_ref(relation)
             }
-            pgoutput::Change::Truncate { relations, .. } => relations,
+            pgoutput::Change::Truncate { relations, options } => {
+                mark_truncate(&self.shared, set, options.cascade, xid)?;
+                relations
+            }
         };
         for relation in relations {
             if let Some(ours) = self.convert(relation).await? {

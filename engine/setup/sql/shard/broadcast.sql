@@ -154,7 +154,7 @@ BEGIN
     PERFORM synapse.keep('columns',
                          jsonb_build_object('table', it::regclass, 'columns', synapse.spell_columns(it, true)))
        FROM synapse.tables_of(p_tables) AS it;
-    PERFORM synapse.keep('declare', p_tables);
+    PERFORM synapse.keep('declare', p_tables), synapse.keep_published();
     FOR v_table IN SELECT "table"
                      FROM jsonb_to_recordset(p_tables) AS t ("table" regclass, kind text)
                     WHERE kind = 'reference' LOOP

@@ -223,10 +223,14 @@ BEGIN
                                     format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), '{}');
     WHEN 'truncate' THEN
         PERFORM synapse.refuse_during_move()
-           FROM synapse.kinds
-          WHERE (relation, kind) = ((p_body ->> 'table')::regclass, 'sharded');
-        -- The statement has named all that refers to it.
-        EXECUTE format('TRUNCATE ONLY %s CASCADE', (p_body ->> 'table')::regclass);
+           FROM synapse.kinds JOIN jsonb_to_recordset(p_body) AS t ("table" regclass) ON relation = "table"
+          WHERE kind = 'sharded';
+        -- The statement has named all that refers to them. A feed expects each table as often as main has truncated it.
+        EXECUTE (SELECT format('TRUNCATE %s CASCADE', string_agg('ONLY ' || "table"::text, ', '))
+                   FROM jsonb_to_recordset(p_body) AS t ("table" regclass));
+    WHEN 'published' THEN
+        -- `PUBLISHED` in shard/feed.
+        PERFORM pg_logical_emit_message(true, 'synapse-published', p_body::text);
     WHEN 'restart' THEN
         PERFORM synapse.restart_borrowed((p_body #>> '{}')::regclass);
     WHEN 'roles' THEN
@@ -293,21 +297,24 @@ BEGIN
     PERFORM synapse.require_admitted(p_batch, p_key);
     -- A schema change may have to wait for a part that has this lock, and would hold the turn meanwhile.
     PERFORM pg_advisory_xact_lock({lock broadcast}), pg_logical_emit_message(true, 'synapse-follow', p_batch);
+    -- Consecutive rows of one table are one step, and so are the tables of one TRUNCATE.
     FOR r IN WITH items AS (
                  SELECT place, item ->> 0 AS kind, item -> 1 AS body,
-                        CASE WHEN item -> 1 ?| '{old, new}' THEN item #>> '{1, table}' END AS rows_of
+                        CASE WHEN item -> 1 ?| '{old, new}' THEN item #>> '{1, table}' END AS rows_of,
+                        CASE WHEN item ->> 0 = 'truncate' THEN item #>> '{1, statement}' END AS statement
                    FROM jsonb_array_elements(convert_from(decode(p_batch, 'hex'), getdatabaseencoding())::jsonb)
                             WITH ORDINALITY AS u (item, place))
-             SELECT kind, rows_of, (array_agg(body) FILTER (WHERE rows_of IS NULL))[1] AS body,
+             SELECT kind, rows_of, jsonb_agg(body ORDER BY place) FILTER (WHERE rows_of IS NULL) AS bodies,
                     array_agg(body ->> 'old' ORDER BY place) AS olds, array_agg(body ->> 'new' ORDER BY place) AS news
                FROM (SELECT *,
-                            CASE WHEN rows_of IS NULL THEN place
-                                 ELSE place - row_number() OVER (PARTITION BY kind, rows_of ORDER BY place) END AS run
+                            CASE WHEN rows_of IS NULL AND statement IS NULL THEN place
+                                 ELSE place - row_number() OVER (PARTITION BY kind, rows_of, statement ORDER BY place)
+                            END AS run
                        FROM items) AS runs
-              GROUP BY kind, rows_of, run ORDER BY min(place)
+              GROUP BY kind, rows_of, statement, run ORDER BY min(place)
     LOOP
         IF r.rows_of IS NULL THEN
-            PERFORM synapse.follow_item(r.kind, r.body);
+            PERFORM synapse.follow_item(r.kind, CASE r.kind WHEN 'truncate' THEN r.bodies ELSE r.bodies -> 0 END);
         ELSIF p_key IS NULL AND r.kind IN ('update', 'delete')
               AND EXISTS (SELECT FROM pg_trigger JOIN synapse.kinds ON (relation, kind) = (tgrelid, 'sharded')
                            WHERE NOT tgisinternal) THEN

@@ -84,7 +84,7 @@ AS $$
 BEGIN
     IF tg_when = 'AFTER' THEN
         -- It has built the indexes again.
-        PERFORM synapse.excuse_scans();
+        PERFORM synapse.excuse_scans(), synapse.note('truncates', (synapse.noted('truncates', '0')::bigint + 1)::text);
         -- RESTART IDENTITY ends the blocks of the other cells.
         PERFORM synapse.keep('restart', to_jsonb(sequence::regclass))
            FROM (SELECT DISTINCT sequence FROM synapse.numbered
@@ -97,7 +97,9 @@ BEGIN
     PERFORM synapse.require_owner_for_one_cell(tg_relid), synapse.refuse_scans();
     PERFORM synapse.refuse_during_move() FROM synapse.kinds WHERE (relation, kind) = (tg_relid, 'sharded');
     IF synapse.must_broadcast(format('a TRUNCATE of %s', tg_relid::regclass)) THEN
-        PERFORM synapse.ddl_way(), synapse.keep('truncate', jsonb_build_object('table', tg_relid::regclass));
+        PERFORM synapse.ddl_way(),
+                synapse.keep('truncate', jsonb_build_object('table', tg_relid::regclass,
+                                                            'statement', synapse.noted('truncates', '0')));
     ELSIF NOT synapse.is_following() AND synapse.other_cells() <> '{}' THEN
         -- The other cells keep their rows, and a feed cannot say that (`ONE_CELL` in shard/feed).
         PERFORM pg_logical_emit_message(true, 'synapse-one-cell', '');
