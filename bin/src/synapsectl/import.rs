@@ -123,7 +123,13 @@ impl Import {
                         released.map_err(refused)?;
                     }
                 }
-                let text = || "the source is as it was before the import".to_owned();
+                let text = || match reopen {
+                    true => {
+                        "the source takes writes again. Of those of the cluster it has only what a way back had applied"
+                            .to_owned()
+                    }
+                    false => "the source is as it was before the import".to_owned(),
+                };
                 output.print(&json!({ "cancelled": true }), text)?;
                 Ok(Exit::Done)
             }

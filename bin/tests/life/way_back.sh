@@ -25,7 +25,7 @@ says 'read-only' as_owner 9 "INSERT INTO sale (what) VALUES ('refused')"
 soon says 'synapse_way_back*0.0 s*connected' ctl 2 feed list
 
 for i in 1 2; do stop $i; done
-import cancel --from "$(from 9)" --reopen --confirm
+says 'takes writes again*only what a way back had applied' import cancel --from "$(from 9)" --reopen --confirm
 as_owner 9 "INSERT INTO sale (what) VALUES ('back')"
 is 'last first second back b' sql 9 "$rows"
 is 0 sql 9 'SELECT count(*) FROM pg_subscription'

@@ -81,7 +81,8 @@ SELECT is_obstacle, what, hint, array_remove(names, '')
                          THEN abs(pg_sequence_last_value(it.oid)::numeric - seqstart) END
                     > CASE seqtypid WHEN 'int2'::regtype THEN 14400 WHEN 'int4'::regtype THEN 1.44e9 ELSE 9e11 END
               ORDER BY 1)),
-      (false, 'an UPDATE or a DELETE of these tables would stop the import, because of a column like json',
+      (false, 'an UPDATE or a DELETE of these tables would stop the import or a way back, '
+              'because of a column like json',
        'give them a primary key, unless rows are only inserted',
        ARRAY(SELECT name FROM incomparable WHERE NOT changes ORDER BY 1)),
       (false, 'these tables have no key, or a deferrable one, and get REPLICA IDENTITY FULL until the import ends',
