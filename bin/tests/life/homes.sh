@@ -33,11 +33,12 @@ says 'No shard has a home' ctl 1 shard homes
 
 # Until the shards have moved, status says so, and no tenant gets a key of theirs.
 soon says 'stored*paused' ctl 1 shard home 0-127 --region eu --confirm
-for i in 1 2; do soon says 'the shards 0-127 are not at home in eu' ctl $i status; done
+for i in 1 2; do soon says 'the shards 0-127 are not at home in eu, because they are on n1' ctl $i status; done
 says "no shard is at home in region 'eu'" app "SELECT synapse.new_key('eu')"
 ctl 1 shard resume
 soon says 'are at home in eu' ctl 2 shard home 0-127 --region eu --confirm
 soon says 'are at home in us' ctl 1 shard home 255 --region us --confirm
+says 'no key from 1 to 1 is at home' app "SET statement_timeout = '1min'; SELECT synapse.new_key('us', 1)"
 says 'eu*0-127*-*us*255*-' ctl 1 shard homes
 says '"away":*""' ctl 1 shard homes --output json
 is_quiet() { local said; said=$(ctl "$1" status) && [[ $said != *'not at home'* ]]; }

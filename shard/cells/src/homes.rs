@@ -118,12 +118,17 @@ pub(crate) fn list(agreed: &State) -> Vec<Home> {
 }
 
 pub(crate) fn warnings(agreed: &State) -> Vec<String> {
-    let homes = list(agreed);
+    let (homes, locations) = (list(agreed), agreed.locations());
     let old = agreed.residency().member_without_homes().filter(|_| !homes.is_empty());
     let away = homes.iter().filter(|it| !it.away.is_empty()).map(|Home { region, away, .. }| {
+        let cells = agreed.cells().filter(|(cell, _)| agreed.residency().homes_in(*cell).contains(region));
+        let nodes = cells.flat_map(|(_, members)| members.iter().map(|(node, _)| node));
+        let outside = nodes.filter(|node| !region.has(locations.get(node).map(|it| &it.region)));
+        let outside = Vec::from_iter(outside.map(|node| node.to_string())).join(", ");
+        let cause = if outside.is_empty() { outside } else { format!(", because they are on {outside}") };
         format!(
-            "the shards {away} are not at home in {region}; hint: `synapsectl shard rebalance` shows the moves that bring them \
-             there, and `synapsectl status` the regions of the nodes"
+            "the shards {away} are not at home in {region}{cause}; hint: `synapsectl shard rebalance` shows the moves that \
+             bring them there, and `synapsectl status` the regions of the nodes"
         )
     });
     away.chain(old.map(|it| Error::WithoutHomes(it).to_string())).collect()

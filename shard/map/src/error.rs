@@ -40,7 +40,7 @@ pub enum Error {
     /// Nor one with this home.
     #[error(
         "shard {0} has its home in {1}, and no cell with a capacity has all its nodes there; hint: add such a cell, or set \
-         [node] region on the nodes of one"
+         [node] region on the nodes of one. `synapsectl node list` shows their regions"
     )]
     NoRoomAtHome(Shard, Region),
     /// A pin and a home exclude each other.

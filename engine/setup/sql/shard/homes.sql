@@ -29,7 +29,7 @@ DECLARE
     v_shards bit(256) := synapse.shards_in(region);
     v_key    bigint;
 BEGIN
-    FOR v_draw IN 1 .. CASE WHEN maximum > 0 THEN 2000000 ELSE 0 END LOOP
+    FOR v_draw IN 1 .. CASE WHEN maximum > 0 THEN 40 * least(maximum, 50000) ELSE 0 END LOOP
         v_key := (uuid_hash_extended(gen_random_uuid(), 0) & 9223372036854775807) % maximum + 1;
         IF get_bit(v_shards, synapse.shard_of(v_key)) = 1 AND get_bit(v_shards, synapse.shard_of(v_key::text)) = 1 THEN
             RETURN v_key;
