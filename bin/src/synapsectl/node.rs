@@ -220,11 +220,12 @@ impl Members {
         listed(members.chain(left))
     }
 
-    /// What `status` says of regions.
-    pub(crate) fn region_lines(&self) -> Vec<String> {
+    /// What `status` says of regions. Those of `idle` run, and may acknowledge nothing.
+    pub(crate) fn region_lines(&self, idle: &[&str]) -> Vec<String> {
         let all = self.members.iter().chain(self.other_cells.values().flatten());
-        let named = |is: fn(&&Member) -> bool| Vec::from_iter(all.clone().filter(is).map(|it| it.node.as_str()));
-        let (without, failed) = (named(|it| it.region.is_none()), named(|it| it.state == "failed"));
+        let named = |is: &dyn Fn(&&Member) -> bool| Vec::from_iter(all.clone().filter(is).map(|it| it.node.as_str()));
+        let without = named(&|it| it.region.is_none());
+        let failed = named(&|it| it.state == "failed" || idle.contains(&it.node.as_str()));
         crate::regions::lines(&self.regions, &without, &failed)
     }
 

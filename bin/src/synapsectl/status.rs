@@ -78,6 +78,10 @@ struct Conflicts {
 struct Peer {
     node: String,
     state: String,
+    #[serde(default)]
+    holding: bool,
+    #[serde(default)]
+    reads_no_server: bool,
     hint: Option<String>,
     #[serde(default)]
     problems: Vec<String>,
@@ -128,7 +132,10 @@ fn text(status: &Status) -> String {
     lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
     lines.extend(status.notes.iter().map(|it| format!("note: {it}")));
     lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
-    lines.extend(status.membership.iter().flat_map(crate::node::Members::region_lines));
+    let idle = status.peers.iter();
+    let idle = idle.filter(|it| it.holding || it.state == "held" || it.reads_no_server);
+    let idle = Vec::from_iter(idle.map(|it| it.node.as_str()).chain(others::idle(&status.other_nodes)));
+    lines.extend(status.membership.iter().flat_map(|it| it.region_lines(&idle)));
     lines.extend(status.writer.iter().map(|it| format!("writer     {it}")));
     lines.extend(status.feeds.iter().map(|it| format!("feed       {it}")));
     lines.extend(status.sharding.iter().flat_map(crate::cell::lines));

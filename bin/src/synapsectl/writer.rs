@@ -38,6 +38,8 @@ pub(crate) struct Status {
     epoch: u64,
     since: String,
     pub(crate) quorum: Option<usize>,
+    /// Version 0.2.0 does not say.
+    awaits_quorum: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -66,7 +68,11 @@ impl fmt::Display for Status {
             return f.write_str("none");
         };
         write!(f, "{node}, known here since {} (epoch {})", self.since, self.epoch)?;
-        self.quorum.map_or(Ok(()), |quorum| write!(f, "; quorum {quorum}"))
+        match (self.awaits_quorum, self.quorum) {
+            (Some(false), _) => f.write_str("; quorum off"),
+            (_, Some(quorum)) => write!(f, "; quorum {quorum}"),
+            (_, None) => Ok(()),
+        }
     }
 }
 

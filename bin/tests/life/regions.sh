@@ -45,6 +45,7 @@ says 'n3 does not answer*synapsectl node evict' ask "$(endpoint 1)" 'ALTER TABLE
 soon says "ap has n3; $outlived*us has n2; its loss may stop the cluster until it has n3 again" ctl 1 status
 soon says 'go on without n3*--confirm' ctl 1 node evict n3
 says 'evicted n3' ctl 1 node evict n3 --confirm
+soon says 'note: n3 is evicted' ctl 2 status
 soon ask "$(endpoint 1)" "ALTER TABLE visit ADD page text; INSERT INTO visit (page) VALUES ('home')"
 soon says 'us has n2; its loss stops cell main' ctl 2 status
 rows=$(ask "$(endpoint 1)" 'TABLE visit ORDER BY id')
@@ -56,6 +57,15 @@ soon goes_to 1 3 3
 is "$rows" ask "$(endpoint 1)" 'TABLE visit ORDER BY id'
 soon says "ap has n3; $outlived" ctl 1 status
 ctl 1 verify
+
+# A node whose links are on hold counts for no region, and does not get the writer.
+ctl 1 link hold --from n3 --to n1
+soon says 'us has n2; its loss may stop the cluster until it has n3 again' ctl 1 status
+ctl 1 link resume --from n3 --to n1
+for i in 1 3; do ctl 1 link hold --from n2 --to n$i; done
+soon says 'n2*cannot write: it has its links on hold' ctl 1 writer show
+says 'links on hold' ctl 1 writer move --to n2
+for i in 1 3; do ctl 1 link resume --from n2 --to n$i; done
 
 # One node of three evicts nobody.
 for i in 2 3; do kill -9 "${daemons[$i]}"; done

@@ -96,6 +96,11 @@ impl State {
         self.drained.contains(&node)
     }
 
+    /// The nodes that were given up, and have not come back.
+    pub fn given_up(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.given_up.iter().map(|origin| origin.node)
+    }
+
     /// Whether the others have given this node up, because it was away for too long.
     #[must_use]
     pub fn was_given_up(&self, node: Origin) -> bool {

@@ -226,6 +226,7 @@ impl Metadata {
                     Ok(Ok(answer @ (Answer::NotLeader | Answer::Failed(_)))) => refusal(leader, answer),
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(error)) => error.to_string(),
+                    Err(_) if leader == self.me => "too few voters have answered this node".to_owned(),
                     Err(_) => format!("{leader} has not answered"),
                 };
             }

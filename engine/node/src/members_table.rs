@@ -89,7 +89,7 @@ async fn keep(daemon: &Daemon, statement: (&str, &str), every: Duration, rows: i
 /// As JSON. A node's lag is the most that it lacks of one other. That of a silent peer is not known.
 fn lags(daemon: &Daemon) -> String {
     let (me, writer) = (daemon.shared.me.node, daemon.writer.status().and_then(|it| it.node));
-    let peers = tokio::task::block_in_place(|| status::peers(&daemon.shared, &daemon.membership.health()));
+    let peers = tokio::task::block_in_place(|| status::peers(&daemon.shared, &daemon.membership));
     let own = (
         me.to_string(),
         Some(peers.iter().map(|it| it.lag_bytes).max().unwrap_or(0)),

@@ -48,8 +48,8 @@ async fn leave(daemon: &Arc<Daemon>) {
             Ok(kept) => {
                 tracing::warn!(
                     kept,
-                    "this node was evicted, because it was unreachable for too long; synapse.skipped has the \
-                     transactions that no other node received"
+                    "this node was evicted while it was unreachable; synapse.skipped has the transactions that no \
+                     other node received"
                 );
                 match replace(shared, removal.by) {
                     Ok(()) => return shared.shutdown.cancel(),
@@ -58,7 +58,7 @@ async fn leave(daemon: &Arc<Daemon>) {
             }
             // A person has to look at what cannot be kept.
             Err(Error::Refused(reason)) => {
-                why = format!("this node was evicted, because it was unreachable for too long: {reason}");
+                why = format!("this node was evicted while it was unreachable: {reason}");
                 break;
             }
             Err(error) => failures.add(&error),

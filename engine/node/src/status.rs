@@ -190,7 +190,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     let Daemon {
         shared, applying, slot, ..
     } = daemon;
-    let peers = peers::all(shared, &daemon.membership.health());
+    let peers = peers::all(shared, &daemon.membership);
     let seen = slot.seen();
     let mut damaged = damage::unrepaired(shared);
     damaged.extend(problems::of_disk(shared));
@@ -358,11 +358,11 @@ fn notes(daemon: &Daemon) -> Vec<String> {
     let lossy = "commits wait for no quorum, so the writer's region takes the last ones along when it is lost; hint: set \
         [endpoint] quorum = \"durable\"";
     let lossy = (is_off && config.node.region.is_some()).then(|| lossy.to_owned());
-    Vec::from_iter(
-        differing_oids(&daemon.membership, OidKind::Row)
-            .into_iter()
-            .chain(lossy),
-    )
+    let agreed = daemon.membership.state().unwrap_or_default();
+    let evicted = agreed.given_up();
+    let evicted = evicted.map(|node| format!("{node} is evicted, and is copied again if it returns"));
+    let oids = differing_oids(&daemon.membership, OidKind::Row).into_iter();
+    Vec::from_iter(oids.chain(lossy).chain(evicted))
 }
 
 #[cfg(test)]

@@ -123,6 +123,13 @@ fn cannot_rewind(local: &Local) -> Option<String> {
         .map(|why| format!("it cannot undo its void commits: {why}"))
 }
 
+/// Whether `link hold` keeps its commits from a majority of the members.
+fn holds_quorum_back(local: &Local) -> bool {
+    let (nodes, state) = (local.shared.nodes(), local.shared.state());
+    let held = nodes.iter().filter(|node| state.held.contains(node)).count();
+    local.config.quorum != Quorum::Off && held > 0 && 2 * held >= nodes.len()
+}
+
 /// Why this node should not become the writer.
 fn unfit(local: &Local) -> Option<String> {
     let leaving = local.gates.general().leaving;
@@ -138,6 +145,7 @@ fn unfit(local: &Local) -> Option<String> {
         .or_else(|| (local.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
         .or_else(|| cannot_rewind(local))
         .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
+        .or_else(|| holds_quorum_back(local).then(|| "it has its links on hold, so no commit would get a quorum".to_owned()))
         // The priority comes last, so it says that the node is well otherwise.
         .or_else(|| (local.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::config::endpoint::{Quorum, Writes};
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Clock, GIVE_UP, Host, quorum, witness};
 use synapse_engine_identity::NodeId;
@@ -32,6 +32,8 @@ pub struct WriterStatus {
     pub since: String,
     /// How many nodes make a quorum; null if commits on this node cannot wait for one.
     pub quorum: Option<usize>,
+    /// Whether commits wait for it by default. With `quorum = "off"` they do not.
+    pub awaits_quorum: bool,
     /// Whether commits go on without it.
     pub degraded: bool,
     /// How often `remote_apply` was weakened to end a deadlock between nodes.
@@ -69,6 +71,7 @@ impl Writer {
             epoch,
             since: humantime::format_rfc3339_seconds(shown.1).to_string(),
             quorum,
+            awaits_quorum: host.local.config.quorum != Quorum::Off,
             degraded: memory.count().is_degraded(),
             deadlocks: self.deadlocks.load(Ordering::Relaxed),
         })

@@ -31,6 +31,13 @@ struct Archive {
     backup_age_seconds: Option<f64>,
 }
 
+/// Those that answer, and do not replicate.
+pub(super) fn idle(all: &[OtherNode]) -> impl Iterator<Item = &str> {
+    let is_idle = |it: &Glance| matches!(it.state.as_str(), "starting" | "copying" | "stopped");
+    let idle = all.iter().filter(move |it| it.status.as_ref().is_some_and(is_idle));
+    idle.map(|it| it.node.as_str())
+}
+
 pub(super) fn text(all: &[OtherNode]) -> String {
     if all.is_empty() {
         return String::new();

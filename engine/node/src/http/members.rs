@@ -80,7 +80,10 @@ pub(crate) async fn evict(
     } else if !confirm {
         daemon.membership.evictable(&nodes)?;
         let names = Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(" and ");
-        let what = format!("the cluster would go on without {names}; an evicted node is copied again when it returns");
+        let what = format!(
+            "the cluster would go on without {names}; an evicted node is copied again when it returns, and \
+            commits that only it has are not applied"
+        );
         return Err(Failure::refused(what).hint("add --confirm"));
     }
     daemon.membership.evict(&nodes).await?;

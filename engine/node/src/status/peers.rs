@@ -10,6 +10,7 @@ use synapse_engine_context::peer::{Peer, Stop};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{Hlc, NodeId, Origin, VersionVector};
+use synapse_engine_membership::Membership;
 use synapse_engine_membership::presence::Health;
 use synapse_engine_replication::Members;
 use synapse_wal_types::ErrorClass;
@@ -37,7 +38,6 @@ pub(crate) struct PeerStatus {
     /// Whether this node was told to ship nothing to the peer.
     pub(crate) holding: bool,
     /// Whether its daemon answers, and does not read its server.
-    #[serde(skip)]
     pub(crate) reads_no_server: bool,
     /// Whether `error` is about rows.
     #[serde(skip)]
@@ -108,8 +108,12 @@ struct Seen {
 }
 
 /// All peers by name, then the addresses at which no node has answered.
-pub(crate) fn all(shared: &Shared, health: &BTreeMap<NodeId, Health>) -> Vec<PeerStatus> {
-    let known = known(shared);
+pub(crate) fn all(shared: &Shared, membership: &Membership) -> Vec<PeerStatus> {
+    let (mut known, health) = (known(shared), membership.health());
+    for (node, skew) in &mut known.skews {
+        // A distant peer's time was old when it came.
+        *skew -= membership.round_trips.to(*node).unwrap_or_default().as_secs_f64() / 2.0;
+    }
     let state = shared.state();
     let (seen, silent) = {
         let (members, peers) = (shared.members(), shared.peers());

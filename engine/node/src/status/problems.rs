@@ -164,18 +164,25 @@ fn of_max_nodes(daemon: &Daemon) -> Option<String> {
 
 /// No cell can change the schema or move shards without them.
 pub(super) fn of_other_cells(view: &View) -> Vec<String> {
-    let members = view
-        .other_cells
-        .iter()
-        .flat_map(|(cell, members)| members.iter().map(move |it| (cell, it)));
-    let down = members.filter(|(_, it)| it.state == Health::Failed);
-    down.map(|(cell, it)| {
-        format!(
-            "{} of cell {cell} is down; hint: `synapsectl status --via NODE` asks another node of that cell",
-            it.node
-        )
-    })
-    .collect()
+    let mut warnings = Vec::new();
+    for (cell, members) in &view.other_cells {
+        let down = Vec::from_iter(members.iter().filter(|it| it.state == Health::Failed));
+        let hint = match down.len() < members.len() {
+            true => "; hint: `synapsectl status --via NODE` asks another node of that cell",
+            false => "",
+        };
+        warnings.extend(
+            down.iter()
+                .map(|it| format!("{} of cell {cell} is down{hint}", it.node)),
+        );
+        if down.len() == members.len() {
+            warnings.push(format!(
+                "no node of cell {cell} answers, so statements on its shards fail; hint: bring its nodes back, or \
+                 restore the cell if all are lost"
+            ));
+        }
+    }
+    warnings
 }
 
 fn of_peer(peer: &Peer) -> Vec<String> {
