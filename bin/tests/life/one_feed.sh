@@ -70,9 +70,13 @@ both "$(sales 11)" 'DO $$ BEGIN TRUNCATE line; TRUNCATE sale CASCADE; END $$' "$
 # A table is published from its place in the transaction on, and up to it.
 both 'INSERT INTO log VALUES (1), (2)' 'ALTER TABLE log DETACH PARTITION log_1' 'DELETE FROM log_1'
 both 'INSERT INTO log_2 VALUES (11)' 'ALTER TABLE log ATTACH PARTITION log_2 DEFAULT' 'INSERT INTO log VALUES (12)'
+# That leaves a setting in the pooled session.
+app 'CREATE INDEX CONCURRENTLY ON memo (tenant)'
 both "INSERT INTO memo VALUES (1, $far), (2, $near)" 'ALTER PUBLICATION shop DROP TABLE memo' 'DELETE FROM memo' \
   'ALTER PUBLICATION shop ADD TABLE memo' "INSERT INTO memo VALUES (3, $far), (4, $near)"
 is '1 2 3 4' ask "$(admin 9 of_cells)" "SELECT string_agg(id::text, ' ' ORDER BY id) FROM memo"
+app 'ALTER TABLE log DETACH PARTITION log_2; ALTER TABLE log ATTACH PARTITION log_1 FOR VALUES FROM (0) TO (10)'
+app 'ALTER TABLE log DETACH PARTITION log_1 CONCURRENTLY'
 
 # The rows of CREATE TABLE AS come before their table is listed.
 app 'CREATE SCHEMA wide'

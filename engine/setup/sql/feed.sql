@@ -108,13 +108,15 @@ BEGIN
 END $$;
 
 -- Tells the other cells of a new version that concerns their rows, so that each branch says which changes come after
--- it. On a server's own port, a statement about a publication is in no transaction of several cells.
+-- it. On a server's own port, a statement about a publication is in no transaction of several cells. Nor is a
+-- DETACH PARTITION CONCURRENTLY.
 CREATE OR REPLACE FUNCTION synapse.keep_published() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF synapse.noted('published', NULL) IS NULL
-       OR synapse.noted('broadcasts', NULL) IS NULL AND current_query() ~* '\mpublication\M' THEN
+       OR synapse.noted('broadcasts', NULL) IS NULL
+          AND current_query() ~* '\m(publication|concurrently|finalize)\M' THEN
         RETURN;
     ELSIF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('a change of a publication') THEN
         PERFORM synapse.keep('published', to_jsonb(max(version))) FROM synapse.feed_publications;
