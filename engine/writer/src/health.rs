@@ -66,7 +66,7 @@ impl Health {
         let unable = unable(local).map(Fitness::Unable);
         unable
             .or_else(|| unfit(local).map(Fitness::Unfit))
-            .or_else(|| self.impaired(local).map(Fitness::Impaired))
+            .or_else(|| self.impaired(local).or_else(|| on_hold(local)).map(Fitness::Impaired))
             .unwrap_or(Fitness::Fit)
     }
 
@@ -123,11 +123,15 @@ fn cannot_rewind(local: &Local) -> Option<String> {
         .map(|why| format!("it cannot undo its void commits: {why}"))
 }
 
-/// Whether `link hold` keeps its commits from a majority of the members.
-fn holds_quorum_back(local: &Local) -> bool {
-    let (nodes, state) = (local.shared.nodes(), local.shared.state());
+/// `link hold` keeps its commits from a majority of the members. A writer does not give way for that: the operator wants
+/// its commits to wait.
+fn on_hold(local: &Local) -> Option<String> {
+    let shared = &local.shared;
+    let (nodes, state) = (shared.nodes(), shared.state());
     let held = nodes.iter().filter(|node| state.held.contains(node)).count();
-    local.config.quorum != Quorum::Off && held > 0 && 2 * held >= nodes.len()
+    let is_cut_off = local.config.quorum != Quorum::Off && held > 0 && 2 * held >= nodes.len();
+    (is_cut_off && local.membership.writer_of(shared.cell()) != Some(shared.me))
+        .then(|| "it has its links on hold, so no commit would get a quorum".to_owned())
 }
 
 /// Why this node should not become the writer.
@@ -145,7 +149,6 @@ fn unfit(local: &Local) -> Option<String> {
         .or_else(|| (local.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
         .or_else(|| cannot_rewind(local))
         .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
-        .or_else(|| holds_quorum_back(local).then(|| "it has its links on hold, so no commit would get a quorum".to_owned()))
         // The priority comes last, so it says that the node is well otherwise.
         .or_else(|| (local.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
 }
