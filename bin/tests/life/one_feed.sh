@@ -77,6 +77,10 @@ both "INSERT INTO memo VALUES (1, $far), (2, $near)" 'ALTER PUBLICATION shop DRO
 is '1 2 3 4' ask "$(admin 9 of_cells)" "SELECT string_agg(id::text, ' ' ORDER BY id) FROM memo"
 app 'ALTER TABLE log DETACH PARTITION log_2; ALTER TABLE log ATTACH PARTITION log_1 FOR VALUES FROM (0) TO (10)'
 app 'ALTER TABLE log DETACH PARTITION log_1 CONCURRENTLY'
+# The other cell would not learn of that change.
+app "CREATE FUNCTION narrow() RETURNS int LANGUAGE plpgsql AS '-- synapse: one shard
+  BEGIN ALTER PUBLICATION shop DROP TABLE memo; RETURN 1; END'"
+says 'a change of a publication must reach every cell' app "SELECT narrow() AS publication FROM memo WHERE tenant = $near"
 
 # The rows of CREATE TABLE AS come before their table is listed.
 app 'CREATE SCHEMA wide'

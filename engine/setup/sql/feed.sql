@@ -109,13 +109,16 @@ END $$;
 
 -- Tells the other cells of a new version that concerns their rows, so that each branch says which changes come after
 -- it. On a server's own port, a statement about a publication is in no transaction of several cells. Nor is a
--- DETACH PARTITION CONCURRENTLY.
+-- DETACH PARTITION CONCURRENTLY. A user's function may be in one, so the outermost call must be our event trigger.
 CREATE OR REPLACE FUNCTION synapse.keep_published() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_calls text;
 BEGIN
+    GET DIAGNOSTICS v_calls = PG_CONTEXT;
     IF synapse.noted('published', NULL) IS NULL
-       OR synapse.noted('broadcasts', NULL) IS NULL
+       OR synapse.noted('broadcasts', NULL) IS NULL AND split_part(v_calls, chr(10), -1) ~ '\msynapse[.]\w+[(][)]'
           AND current_query() ~* '\m(publication|concurrently|finalize)\M' THEN
         RETURN;
     ELSIF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('a change of a publication') THEN
