@@ -43,14 +43,19 @@ struct List {
 pub(crate) struct Status {
     name: String,
     publications: Vec<String>,
-    confirmed: String,
+    pub(crate) confirmed: String,
     active: bool,
-    lost: Option<String>,
+    pub(crate) lost: Option<String>,
     lag_seconds: f64,
     waits: Option<String>,
 }
 
 impl Status {
+    pub(crate) fn of(reach: &Reach, name: &str) -> anyhow::Result<Option<Self>> {
+        let (List { feeds }, _) = reach.ask("/v1/feeds")?;
+        Ok(feeds.into_iter().find(|it| it.name == name))
+    }
+
     fn state(&self) -> String {
         match (&self.lost, &self.waits, self.active) {
             (Some(why), ..) => format!("lost: {why}"),
@@ -84,8 +89,7 @@ impl Feed {
                 output.pass(&body, || format!("feed {name} is dropped"))?;
             }
             Feed::Drop { name, confirm: false } => {
-                let (List { feeds }, _) = reach.ask("/v1/feeds")?;
-                let Some(feed) = feeds.iter().find(|it| it.name == name) else {
+                let Some(feed) = Status::of(reach, &name)? else {
                     anyhow::bail!("there is no feed {name}; hint: `synapsectl feed list` shows the feeds");
                 };
                 anyhow::bail!(Failure::unconfirmed(format!("this would drop feed {feed}")));

@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use synapse_bin_console::columns::listed;
 use synapse_bin_console::{Output, explain};
 use synapse_engine_admin::{self as admin, Switch, WAY_BACK, WayBack, release_sources};
+use synapse_wal_types::Lsn;
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
+use crate::feed::Status;
 
 /// Watch, complete or cancel the import that `synapsed adopt --from` has begun
 #[derive(Subcommand)]
@@ -53,9 +55,12 @@ pub(crate) enum Import {
         /// Free this source without asking the first node, if that is lost; may be repeated
         #[arg(long, value_name = "DSN")]
         from: Vec<String>,
-        /// With --from: also a source that a switch has stopped. It lacks all that the cluster has written since. Stop the cluster first
+        /// With --from: also a source that a switch has stopped. Without a way back it lacks all that the cluster has written since, and the cluster must be stopped first
         #[arg(long, requires = "from")]
         reopen: bool,
+        /// With --reopen: do not ask the cluster whether the way back has brought all its writes
+        #[arg(long, requires = "reopen")]
+        accept_loss: bool,
     },
 }
 
@@ -106,20 +111,22 @@ impl Import {
                 confirm: false, reopen, ..
             } => bail!(Failure::unconfirmed(match reopen {
                 true =>
-                    "the sources would take writes again, without those of the cluster that no --way-back has brought. Stop its daemons first, or both take writes",
+                    "the sources would take writes again, without those of the cluster that no --way-back has brought. Stop its daemons, or both take writes",
                 false => "the import would end, and its sources would be as they were before it",
             })),
             Import::Cancel {
                 admin_dsn,
                 from,
                 reopen,
+                accept_loss,
                 ..
             } => {
                 match admin_dsn.filter(|_| from.is_empty()) {
                     Some(admin) => open(&admin).await?.cancel().await.map_err(refused)?,
                     None => {
                         let dsns = from.iter().map(|it| it.parse().context("--from"));
-                        let released = release_sources(dsns.collect::<Result<_, _>>()?, reopen).await;
+                        let feed = (!accept_loss).then_some(reach as &dyn admin::Feed);
+                        let released = release_sources(dsns.collect::<Result<_, _>>()?, reopen, feed).await;
                         released.map_err(refused)?;
                     }
                 }
@@ -138,22 +145,24 @@ impl Import {
 }
 
 impl admin::Feed for Reach {
-    fn create(&self) -> anyhow::Result<()> {
-        let wanted = json!({ "name": WAY_BACK, "publications": [WAY_BACK] });
+    fn create(&self, name: &str) -> anyhow::Result<()> {
+        let wanted = json!({ "name": name, "publications": [WAY_BACK] });
         self.change::<Value>("/v1/feeds/create", &wanted).map(drop)
     }
 
-    fn remove(&self) -> anyhow::Result<()> {
-        let (list, _) = self.ask::<Value>("/v1/feeds")?;
-        if list["feeds"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|it| it["name"] == WAY_BACK)
-        {
-            self.change::<Value>("/v1/feeds/drop", &json!({ "name": WAY_BACK }))?;
+    fn remove(&self, name: &str) -> anyhow::Result<()> {
+        if Status::of(self, name)?.is_some() {
+            self.change::<Value>("/v1/feeds/drop", &json!({ "name": name }))?;
         }
         Ok(())
+    }
+
+    fn confirmed(&self, name: &str) -> anyhow::Result<Lsn> {
+        let feed = Status::of(self, name)?.with_context(|| format!("there is no feed {name}"))?;
+        if let Some(why) = feed.lost {
+            bail!("feed {name} is lost: {why}");
+        }
+        Ok(feed.confirmed.parse()?)
     }
 }
 

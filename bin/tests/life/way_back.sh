@@ -24,8 +24,25 @@ soon is 'last first second b' sql 9 "$rows"
 says 'read-only' as_owner 9 "INSERT INTO sale (what) VALUES ('refused')"
 soon says 'synapse_way_back*0.0 s*connected' ctl 2 feed list
 
+# The source takes no writes while it lacks any.
+back() { ctl 2 import cancel --from "$(from 9)" --reopen --confirm; }
+subscription() { PGOPTIONS=--default-transaction-read-only=off sql 9 "ALTER SUBSCRIPTION synapse_way_back $1"; }
+subscription DISABLE
+ask "$(endpoint 1)" "INSERT INTO sale (what) VALUES ('late')"
+says 'stays read-only*--accept-loss*is behind' back
+says 'read-only' as_owner 9 "INSERT INTO sale (what) VALUES ('refused')"
+soon ask "$(admin 9 postgres)" 'CREATE DATABASE copy TEMPLATE app OWNER shop'
+subscription ENABLE
+soon says 'has all that the cluster has written*takes writes again' back
+is synapse_way_back sql 1 'SELECT name FROM synapse.feeds'
+
+# A cluster that is lost cannot say what a source lacks.
 for i in 1 2; do stop $i; done
-says 'takes writes again*only what a way back had applied' import cancel --from "$(from 9)" --reopen --confirm
+ask "$(from 9) dbname=copy" "CREATE SUBSCRIPTION synapse_way_back CONNECTION 'password=none' PUBLICATION none WITH (connect = false)"
+reopen=(ctl 2 import cancel --from "$(from 9) dbname=copy" --reopen --confirm)
+says 'stays read-only*the cluster must run' "${reopen[@]}"
+says 'takes writes again*only what a way back had applied' "${reopen[@]}" --accept-loss
+
 as_owner 9 "INSERT INTO sale (what) VALUES ('back')"
-is 'last first second back b' sql 9 "$rows"
+is 'last first second late back b' sql 9 "$rows"
 is 0 sql 9 'SELECT count(*) FROM pg_subscription'

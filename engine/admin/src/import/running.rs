@@ -10,6 +10,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::source::Source;
+use super::way_back::{self, Feed};
 use super::{POLL_INTERVAL, exclude_others};
 
 const SUBSCRIPTIONS: &str = "SELECT source, subconninfo FROM synapse_import.sources \
@@ -174,10 +175,11 @@ impl Import {
 }
 
 /// Leaves sources as they were, without asking the first node. One whose writes are stopped needs `reopen`.
+/// One with a way back must have all that `feed` has, if that is given.
 ///
 /// # Errors
 /// If it is refused, or a step fails. It can then be run again.
-pub async fn release_sources(dsns: Vec<Dsn>, reopen: bool) -> anyhow::Result<()> {
+pub async fn release_sources(dsns: Vec<Dsn>, reopen: bool, feed: Option<&dyn Feed>) -> anyhow::Result<()> {
     for (number, dsn) in (1..).zip(dsns) {
         let source = Source::connect(number, dsn).await?;
         exclude_others(&source.client).await?;
@@ -190,7 +192,7 @@ pub async fn release_sources(dsns: Vec<Dsn>, reopen: bool) -> anyhow::Result<()>
             "a switch has stopped the writes of {source}, and the cluster may have taken some since; hint: if no application is to \
              use that cluster any more, add --reopen"
         );
-        super::way_back::end(&source).await?;
+        way_back::end(&source, feed).await?;
         source.release().await?;
     }
     Ok(())

@@ -15,7 +15,7 @@ use super::running::{Import, Stage};
 use super::schema::changed;
 use super::sequences::{self, Positions};
 use super::source::{Facts, Source, TABLES};
-use super::way_back::WayBack;
+use super::way_back::{WAY_BACK, WayBack};
 use super::{merging, named, views};
 
 /// The writes are stopped once a mark takes no longer than this. After so many tries they are anyway.
@@ -61,7 +61,7 @@ impl Import {
             let drained = timeout(how.pause_max, self.drain(&mut brought)).await.unwrap_or_else(|_| {
                 Err(anyhow!("the cluster was not ready within --timeout; hint: look for lag in `synapsectl import status`, for a missing quorum in `synapsectl status`, and for a superuser's or a prepared transaction on the source"))
             });
-            let drained = drained.and_then(|()| way_back.map_or(Ok(()), |it| it.feed.create()));
+            let drained = drained.and_then(|()| way_back.map_or(Ok(()), |it| it.feed.create(WAY_BACK)));
             self.resume_after(drained).await?;
             let opened = Stage::Switched.enter(&self.target).await;
             opened.context("the sources are stopped, and the endpoints may be open; hint: run this again")?;

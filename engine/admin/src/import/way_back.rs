@@ -1,8 +1,12 @@
 //! Keeps the source current after the switch: it subscribes to a feed that begins while no side writes.
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
 use postgres_protocol::escape::escape_literal;
 use synapse_bin_console::narrate;
+use synapse_wal_retry::{Schedule, poll};
+use synapse_wal_types::Lsn;
 
 use super::running::Import;
 use super::source::{Source, TABLES};
@@ -10,6 +14,11 @@ use crate::{Preset, Roles};
 
 /// The feed, its publication, its role, and the source's subscription.
 pub const WAY_BACK: &str = "synapse_way_back";
+/// A new feed begins after all that has committed in any cell. This one is created to learn that position.
+const END: &str = "synapse_way_back_end";
+/// Confirmations are stored once a second, and a subscription that has failed tries again after five.
+const CATCH_UP_MAX: Duration = Duration::from_secs(15);
+const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const MAY_SUBSCRIBE: &str = "SELECT FROM pg_roles WHERE pg_has_role(oid, 'USAGE') \
     AND (rolsuper OR rolname ~ '^(pg_create_subscription|rds_superuser|cloudsqlsuperuser|azure_pg_admin)$')";
 const IS_SUBSCRIBED: &str = "SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid \
@@ -24,16 +33,21 @@ const PASS_IDS: &str = "SELECT format('SELECT setval(%L, max(%I)) FROM %s HAVING
 
 /// What the daemon does for the way back.
 pub trait Feed {
-    /// Creates the feed [`WAY_BACK`], of the publication with that name.
+    /// Creates a feed of the publication [`WAY_BACK`].
     ///
     /// # Errors
     /// What the daemon says.
-    fn create(&self) -> anyhow::Result<()>;
+    fn create(&self, name: &str) -> anyhow::Result<()>;
     /// Drops it, if it exists.
     ///
     /// # Errors
     /// What the daemon says.
-    fn remove(&self) -> anyhow::Result<()>;
+    fn remove(&self, name: &str) -> anyhow::Result<()>;
+    /// How far its consumer has confirmed the changes.
+    ///
+    /// # Errors
+    /// Also if it does not exist, or is lost.
+    fn confirmed(&self, name: &str) -> anyhow::Result<Lsn>;
 }
 
 /// How the source gets the cluster's writes.
@@ -55,7 +69,7 @@ impl WayBack<'_> {
             !source.client.query_typed(MAY_SUBSCRIBE, &[]).await?.is_empty(),
             "your role may not create a subscription on {source}; hint: GRANT pg_create_subscription, from PostgreSQL 16 on"
         );
-        self.feed.remove()?;
+        self.feed.remove(WAY_BACK)?;
         let tables = source
             .names(&format!(
                 "SELECT 'ONLY ' || name FROM ({TABLES}) AS t WHERE is_published"
@@ -68,7 +82,7 @@ impl WayBack<'_> {
         };
         let publish = format!("DROP PUBLICATION IF EXISTS {WAY_BACK}; CREATE PUBLICATION {WAY_BACK} {tables}");
         import.target.batch_execute(&publish).await?;
-        self.feed.create().and_then(|()| self.feed.remove())
+        self.feed.create(WAY_BACK).and_then(|()| self.feed.remove(WAY_BACK))
     }
 
     /// Roles can be made only after the switch. The feed keeps the changes meanwhile.
@@ -109,10 +123,37 @@ impl WayBack<'_> {
     }
 }
 
-/// Before a source takes writes again. The cluster may be stopped, so its feed stays.
-pub(super) async fn end(source: &Source) -> anyhow::Result<()> {
+/// Returns when the source has confirmed all that the cluster has committed so far.
+async fn catch_up(feed: &dyn Feed) -> anyhow::Result<()> {
+    feed.remove(END)
+        .context("the cluster must run, and this command needs a node's configuration")?;
+    feed.confirmed(WAY_BACK)?;
+    feed.create(END)?;
+    let end = feed.confirmed(END);
+    feed.remove(END)?;
+    let end = end?;
+    let has_all = || async { anyhow::Ok(feed.confirmed(WAY_BACK)? >= end) };
+    let schedule = Schedule::every(ASK_INTERVAL).within(CATCH_UP_MAX);
+    ensure!(
+        poll("the source's confirmation", schedule, has_all).await?,
+        "its subscription is behind; hint: run this again when `synapsectl feed list` shows no lag. If that grows, the source's log says why"
+    );
+    Ok(())
+}
+
+/// Before a source takes writes again. With a `feed` it must have the cluster's writes. The feed stays, because the
+/// cluster may be stopped.
+pub(super) async fn end(source: &Source, feed: Option<&dyn Feed>) -> anyhow::Result<()> {
     if source.client.query_typed(IS_SUBSCRIBED, &[]).await?.is_empty() {
         return Ok(());
+    }
+    if let Some(feed) = feed {
+        catch_up(feed).await.with_context(|| {
+            format!("{source} stays read-only, because it may lack writes of the cluster (--accept-loss gives them up)")
+        })?;
+        narrate(&format!(
+            "{source} has all that the cluster has written to the published tables, and gets no more. Stop the daemons now"
+        ));
     }
     source
         .client
