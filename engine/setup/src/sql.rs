@@ -14,6 +14,8 @@ pub(crate) const SCHEMA: &str = include_str!("../sql/schema.sql");
 const SUBSCRIBERS: &str = include_str!("../sql/subscribers.sql");
 /// How views are defined.
 const VIEW: &str = include_str!("../sql/view.sql");
+/// What keeps changes of rights and the daemon apart.
+const GRANTS: &str = include_str!("../sql/grants.sql");
 /// Functions that give tables a replica identity.
 pub(crate) const IDENTITY: &str = include_str!("../sql/identity.sql");
 /// The windows of sequences.
@@ -212,6 +214,7 @@ pub(crate) fn objects() -> String {
         SCHEMA,
         SUBSCRIBERS,
         VIEW,
+        GRANTS,
         IDENTITY,
         WINDOWS,
         PLACE,

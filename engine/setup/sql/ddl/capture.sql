@@ -105,6 +105,7 @@ BEGIN
         PERFORM synapse.around_refresh(true);
     END IF;
     IF NOT synapse.is_captured(tg_tag, 1) OR synapse.ddl_way() = 'alone' THEN
+        PERFORM synapse.lock_for_grant(tg_tag);
         RETURN;
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;
@@ -135,6 +136,7 @@ BEGIN
         PERFORM synapse.refuse_during_import();
         -- Names have their meaning once the earlier changes of peers are here.
         PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', synapse.roles_of(s));
+        PERFORM synapse.lock_for_grant(tg_tag);
         v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
         PERFORM synapse.note('adds', synapse.only_adds(tg_tag, s)::text) WHERE synapse.misses_nodes();
         PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind,

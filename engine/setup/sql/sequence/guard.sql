@@ -186,6 +186,9 @@ DECLARE
 BEGIN
     FOR t IN SELECT DISTINCT * FROM synapse.unguarded WHERE relation = p_table LOOP
         BEGIN
+            IF (SELECT NOT relhastriggers AND NOT synapse.is_own_xid(xmin) FROM pg_class WHERE oid = p_table) THEN
+                LOCK TABLE synapse.grants_lock IN SHARE MODE;
+            END IF;
             -- An endpoint sees nextval in its clients' statements.
             EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)',
                            t.trigger, t.moment, p_table::regclass,

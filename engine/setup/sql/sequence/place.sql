@@ -300,6 +300,7 @@ LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
 AS $$
 BEGIN
+    LOCK TABLE synapse.grants_lock IN SHARE MODE;
     RETURN synapse.place_sequence(p_sequence, true);
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RETURN synapse.place_sequence(p_sequence, false);

@@ -9,6 +9,8 @@ mod detach;
 #[cfg(test)]
 mod events;
 #[cfg(test)]
+mod grants;
+#[cfg(test)]
 mod install;
 #[cfg(test)]
 mod joining;
