@@ -1,7 +1,7 @@
 # The four programs, to run beside a stock postgres image. From the project's root:
 #   docker build --file docker/Dockerfile --tag synapsedb .
 # With programs that are built and stripped already, add: --build-context programs=DIRECTORY
-FROM rust:1.95-bookworm AS programs
+FROM rust:1.100-bookworm AS programs
 RUN apt-get update && apt-get install --yes --no-install-recommends libclang1-14 libclang-common-14-dev
 WORKDIR /source
 COPY . .

@@ -128,7 +128,7 @@ pub enum Footer<T> {
 impl<T: Serialize + DeserializeOwned> Footer<T> {
     /// Appends notes to an object's frames.
     pub fn write(notes: &T, out: &mut Vec<u8>) {
-        let plain = postcard::to_stdvec(notes).expect("notes are plain data");
+        let plain = postcard::to_vec(notes).expect("notes are plain data");
         let Compressed { stored, crc, .. } = compress(&plain, LEVEL_DEFAULT);
         let length = |bytes: usize| u32::try_from(bytes).expect("notes are bounded by the segment that they tell of");
         out.extend(SKIPPABLE.to_le_bytes());

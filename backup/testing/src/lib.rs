@@ -45,7 +45,7 @@ pub fn service(disk: Disk) -> S3Service {
 /// When `s3s` cannot answer.
 pub async fn carry_out(service: S3Service, request: Request<Body>) -> Result<Response<Body>, HttpError> {
     let answered = tokio::spawn(async move { service.call(request).await }).await;
-    answered.unwrap_or_else(|stopped| Err(HttpError::new(stopped.into())))
+    answered.unwrap_or_else(|stopped| Err(HttpError::from_std_error(stopped.into())))
 }
 
 /// Serves a directory until the process ends.

@@ -40,7 +40,6 @@ pub fn starting(bin: PathBuf, pgdata: &Path, options: String) -> Starting {
 }
 
 /// The exit code of a command that checks something: 1 if the check has failed.
-#[must_use]
 pub fn checked(has_passed: bool) -> ExitCode {
     if has_passed {
         ExitCode::SUCCESS

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use synapse_wal_testing::volume;
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ async fn rounds(rounds: u64, victims: usize, mut choose: impl FnMut(&mut SmallRn
     while until.map_or(round < rounds, |until| Instant::now() < until) {
         round += 1;
         let mut names = cluster.names();
-        let nodes: Vec<String> = names.choose_multiple(&mut rng, victims).cloned().collect();
+        let nodes: Vec<String> = names.sample(&mut rng, victims).cloned().collect();
         let mut fault = |node| (node, choose(&mut rng));
         let faults: Vec<(String, What)> = nodes.into_iter().map(&mut fault).collect();
         names.shuffle(&mut rng);

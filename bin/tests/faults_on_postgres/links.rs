@@ -1,7 +1,7 @@
 //! Links that are cut, that stall, or that are paused, under load.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::bank::{self, Load};
 use crate::cluster::{Cluster, Server};

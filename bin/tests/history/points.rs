@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::cells::Cell;
 use crate::checks::points::{self, Restored};

@@ -18,7 +18,7 @@ CLIENTS = Path(__file__).with_name("clients")
 TIMEOUT_S = 600
 MATRIX_PORT, GITEA_PORT = 8531, 8532
 PYTHON = ["matrix-synapse==1.163.2", "psycopg2-binary==2.9.13", "procrastinate==3.10.0", "pgvector==0.5.1",
-          "psycopg[binary]==3.3.10", "django==5.2.20", "sqlalchemy==2.1.10"]
+          "psycopg[binary]==3.3.11", "django==5.2.20", "sqlalchemy==2.1.11"]
 Step = Callable[[str], str]
 
 

@@ -46,8 +46,8 @@ pub enum Error {
     #[error("capture: {0}")]
     Full(#[from] synapse_engine_change::Full),
     /// A peer sent a message that cannot be decoded.
-    #[error("cannot read a peer's message: {0}")]
-    Frame(#[from] postcard::Error),
+    #[error("cannot read a peer's message: {0:?}")]
+    Frame(#[from] crate::messages::Unreadable),
     /// The server is not the one that it was, or does not meet the requirements. An operator has to decide.
     #[error("refused: {0}")]
     Refused(String),

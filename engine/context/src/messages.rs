@@ -422,9 +422,12 @@ impl Dropped {
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    Bytes::from(postcard::to_stdvec(message).expect("plain data always encodes"))
+    Bytes::from(postcard::to_vec(message).expect("plain data always encodes"))
 }
 
-pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, postcard::Error> {
+/// Why bytes are not a message.
+pub type Unreadable = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
+
+pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Unreadable> {
     postcard::from_bytes(bytes)
 }

@@ -66,7 +66,7 @@ pub(crate) async fn run(
         .await?;
     let words = Vec::from_iter(startup[4..].split(|byte| *byte == 0));
     let parameter = |name: &[u8]| {
-        let pair = words.chunks_exact(2).rfind(|pair| pair[0] == name);
+        let pair = words.as_chunks::<2>().0.iter().rfind(|pair| pair[0] == name);
         pair.map_or_else(String::new, |pair| String::from_utf8_lossy(pair[1]).into_owned())
     };
     let mut connection = Connection {

@@ -226,9 +226,9 @@ impl Registry {
     pub(crate) async fn run(&self) {
         let (mut failures, mut store) = (Failures::to("store the positions of the feeds").if_lasting(), None);
         let mut is_due = true;
-        for pass in 0.. {
+        for pass in (0..FLOOR_EVERY).cycle() {
             if is_due || !self.node.holds().is_empty() {
-                let kept = self.keep(store.take(), pass % FLOOR_EVERY == 0).await;
+                let kept = self.keep(store.take(), pass == 0).await;
                 is_due = kept.is_err();
                 store = failures.note(kept).filter(|_| !self.node.holds().is_empty());
             }

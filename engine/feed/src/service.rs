@@ -275,7 +275,7 @@ impl Feeds {
             registry.remove(name).await?;
         }
         let feeds = registry.list(&store).await?;
-        *self.idle.lock().expect(UNPOISONED) = Some(store).filter(|_| !feeds.is_empty());
+        *self.idle.lock().expect(UNPOISONED) = (!feeds.is_empty()).then_some(store);
         Ok(feeds)
     }
 }

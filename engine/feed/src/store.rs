@@ -125,7 +125,7 @@ impl Store {
 
     /// It fails if another round begins there.
     pub(crate) async fn insert(&self, round: &Round) -> Result<(), Error> {
-        let bytes = postcard::to_stdvec(round).expect("plain data always encodes");
+        let bytes = postcard::to_vec(round).expect("plain data always encodes");
         let values: [(&(dyn ToSql + Sync), Type); 4] = [
             (&number(round.first), Type::INT8),
             (&number(round.end), Type::INT8),
@@ -191,5 +191,5 @@ impl Store {
 }
 
 fn round(row: &Row) -> Result<Round, Error> {
-    postcard::from_bytes(row.try_get(0)?).map_err(|error| Error::Unreadable(error.to_string()))
+    postcard::from_bytes(row.try_get(0)?).map_err(|error| Error::Unreadable(format!("{error:?}")))
 }

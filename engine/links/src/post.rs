@@ -50,7 +50,7 @@ pub enum Way {
 
 impl Way {
     async fn send(&self, note: &Note<'_>) -> Result<(), LinkError> {
-        let payload = Bytes::from(postcard::to_stdvec(note).expect("bytes and numbers always encode"));
+        let payload = Bytes::from(postcard::to_vec(note).expect("bytes and numbers always encode"));
         match self {
             Way::Dialled(link) => link.send_ack(payload).await,
             Way::Accepted(link) => link.send_ack(payload).await,
@@ -242,8 +242,8 @@ pub enum Unreachable {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum BadMessage {
-    #[error(transparent)]
-    Encoding(#[from] postcard::Error),
+    #[error("it cannot be decoded: {0:?}")]
+    Encoding(#[from] synapse_engine_context::messages::Unreadable),
     #[error("too many messages have begun")]
     TooMany,
     #[error("a message is too long")]

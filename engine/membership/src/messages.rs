@@ -112,7 +112,7 @@ pub struct Removal {
 }
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    postcard::to_stdvec(message).expect("names and numbers always encode")
+    postcard::to_vec(message).expect("names and numbers always encode")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(message: &[u8]) -> Option<T> {

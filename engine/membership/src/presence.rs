@@ -11,8 +11,8 @@ use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
 use foca::{Config, Foca, Identity, Notification, PeriodicParams, PostcardCodec, Runtime, State, Timer};
-use foca_rand::SeedableRng;
-use foca_rand::rngs::StdRng;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{Incarnation, NodeId, Origin};

@@ -187,7 +187,7 @@ impl Subject {
     fn encode(self, value: &impl Serialize) -> Vec<u8> {
         match self {
             Subject::Writer | Subject::Shards | Subject::Schema | Subject::Feed => {
-                postcard::to_stdvec(value).expect("plain data always encodes")
+                postcard::to_vec(value).expect("plain data always encodes")
             }
             Subject::Audit | Subject::Api => serde_json::to_vec(value).expect("plain data always encodes"),
         }

@@ -100,7 +100,7 @@ pub(crate) fn digest(secret: [u8; 16]) -> TokenDigest {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = postcard::to_stdvec(self).expect("names and numbers always encode");
+        let mut bytes = postcard::to_vec(self).expect("names and numbers always encode");
         bytes.extend(self.cell.iter().flat_map(|cell| cell.as_str().bytes()));
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         write!(f, "{MARK}{}", URL_SAFE_NO_PAD.encode(bytes))

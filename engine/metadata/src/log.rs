@@ -7,15 +7,13 @@ use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, OptionalSend, RaftLogId, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::disk::{Change, Disk, Item, Stored};
-use crate::types::{Types, Voter};
-
-type Result<T> = std::result::Result<T, StorageError<Voter>>;
+use crate::types::{Entry, LogId, Types, Vote};
 
 /// The log of this node. Clones share it.
 #[derive(Clone, Debug)]
@@ -26,10 +24,10 @@ pub(crate) struct Log {
 
 #[derive(Debug, Default)]
 struct Memory {
-    vote: Option<Vote<Voter>>,
-    committed: Option<LogId<Voter>>,
-    purged: Option<LogId<Voter>>,
-    entries: BTreeMap<u64, Entry<Types>>,
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    purged: Option<LogId>,
+    entries: BTreeMap<u64, Entry>,
 }
 
 impl Log {
@@ -69,15 +67,11 @@ pub(crate) fn set<T: Serialize>(item: Item, value: &T) -> Change {
     )
 }
 
-fn failed(error: &io::Error) -> StorageError<Voter> {
-    StorageIOError::write_logs(error).into()
-}
-
 impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<Types>>> {
+    ) -> io::Result<Vec<Entry>> {
         Ok(self
             .memory()
             .entries
@@ -85,14 +79,18 @@ impl RaftLogReader<Types> for Log {
             .map(|(_, entry)| entry.clone())
             .collect())
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.memory().vote)
+    }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let memory = self.memory();
-        let last = memory.entries.last_key_value().map(|(_, entry)| *entry.get_log_id());
+        let last = memory.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState {
             last_purged_log_id: memory.purged,
             last_log_id: last.or(memory.purged),
@@ -103,61 +101,53 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<Voter>) -> Result<()> {
-        let stored = self.disk.persist(vec![set(Item::Vote, vote)]).await;
-        stored.map_err(|error| StorageIOError::write_vote(&error))?;
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.disk.persist(vec![set(Item::Vote, vote)]).await?;
         self.memory().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<Voter>>> {
-        Ok(self.memory().vote)
-    }
-
     /// Nobody waits for this: if it is lost, the node learns from the leader again what is agreed.
-    async fn save_committed(&mut self, committed: Option<LogId<Voter>>) -> Result<()> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.memory().committed = committed;
-        let written = self.disk.write(vec![set(Item::Committed, &committed)], None).await;
-        written.map_err(|error| failed(&error))
+        self.disk.write(vec![set(Item::Committed, &committed)], None).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<Voter>>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.memory().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut changes = Vec::new();
         {
             let mut memory = self.memory();
             for entry in entries {
-                let number = entry.get_log_id().index;
+                let number = entry.log_id.index;
                 changes.push(set(Item::Entry(number), &entry));
                 memory.entries.insert(number, entry);
             }
         }
-        let done = Box::new(move |written| callback.log_io_completed(written));
-        let sent = self.disk.write(changes, Some(done)).await;
-        sent.map_err(|error| failed(&error))
+        let done = Box::new(move |written| callback.io_completed(written));
+        self.disk.write(changes, Some(done)).await
     }
 
-    async fn truncate(&mut self, from: LogId<Voter>) -> Result<()> {
-        self.memory().entries.split_off(&from.index);
-        let written = self.disk.persist(vec![Change::Truncate(from.index)]).await;
-        written.map_err(|error| failed(&error))
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.map_or(0, |last| last.index + 1);
+        self.memory().entries.split_off(&from);
+        self.disk.persist(vec![Change::Truncate(from)]).await
     }
 
-    async fn purge(&mut self, up_to: LogId<Voter>) -> Result<()> {
+    async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
         {
             let mut memory = self.memory();
             memory.purged = Some(up_to);
             memory.entries = memory.entries.split_off(&(up_to.index + 1));
         }
         let changes = vec![set(Item::Purged, &up_to), Change::Purge(up_to.index)];
-        let written = self.disk.persist(changes).await;
-        written.map_err(|error| failed(&error))
+        self.disk.persist(changes).await
     }
 }

@@ -1,30 +1,26 @@
 //! The state machine, as openraft drives it. The state is in memory. From time to time it is stored, and takes the place
 //! of the entries that have led to it.
 
-use std::io::{self, Cursor};
+use std::io;
 use std::sync::{Arc, Mutex};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    EmptyNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
-    StorageIOError, StoredMembership,
-};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
-use synapse_engine_cluster::{Reply, State};
+use synapse_engine_cluster::State;
 use tokio::sync::watch;
 
 use crate::disk::{Disk, Item, Stored};
 use crate::log;
-use crate::types::{Types, Voter};
-
-type Result<T> = std::result::Result<T, StorageError<Voter>>;
+use crate::types::{Commands, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// The state, and the entry up to which it has been led.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Applied {
-    last: Option<LogId<Voter>>,
-    voters: StoredMembership<Voter, EmptyNode>,
+    last: Option<LogId>,
+    voters: StoredMembership,
     state: Arc<State>,
 }
 
@@ -71,18 +67,17 @@ impl Machine {
     }
 
     /// Stores the state that this node knows.
-    pub(crate) async fn remember(&self) -> Result<()> {
+    pub(crate) async fn remember(&self) -> io::Result<()> {
         self.store(self.applied()).await
     }
 
     /// The stored state never goes back: the entries that have led to it may be purged already.
-    async fn store(&self, applied: Applied) -> Result<()> {
+    async fn store(&self, applied: Applied) -> io::Result<()> {
         let mut stored = self.stored.lock().await;
         if stored.as_ref().is_some_and(|stored| stored.last > applied.last) {
             return Ok(());
         }
-        let written = self.disk.persist(vec![log::set(Item::Snapshot, &applied)]).await;
-        written.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
+        self.disk.persist(vec![log::set(Item::Snapshot, &applied)]).await?;
         *stored = Some(applied);
         Ok(())
     }
@@ -91,21 +86,21 @@ impl Machine {
 const UNPOISONED: &str = "no code panics while it holds a lock of the metadata";
 
 impl Applied {
-    fn snapshot(&self) -> Snapshot<Types> {
-        let bytes = serde_json::to_vec(self).expect("names and numbers always encode");
+    fn snapshot(&self) -> Snapshot {
         Snapshot {
             meta: SnapshotMeta {
                 last_log_id: self.last,
                 last_membership: self.voters.clone(),
-                snapshot_id: self.last.map_or_else(|| "empty".to_owned(), |last| last.to_string()),
             },
-            snapshot: Box::new(Cursor::new(bytes)),
+            snapshot: serde_json::to_vec(self).expect("names and numbers always encode"),
         }
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let applied = self.applied();
         self.store(applied.clone()).await?;
         Ok(applied.snapshot())
@@ -113,25 +108,26 @@ impl RaftSnapshotBuilder<Types> for Machine {
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<Voter>>, StoredMembership<Voter, EmptyNode>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let applied = self.applied();
         Ok((applied.last, applied.voters))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<Reply>>>
+    /// Whoever has a reply finds its command in the state, so the replies wait until that is published.
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut applied = self.applied();
-        let mut replies = Vec::new();
-        for entry in entries {
+        let mut waiting = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
             applied.last = Some(entry.log_id);
-            replies.push(match entry.payload {
+            let replies = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(commands) => {
+                EntryPayload::Normal(Commands(commands)) => {
                     let state = Arc::make_mut(&mut applied.state);
                     commands.iter().map(|command| state.apply(command)).collect()
                 }
@@ -139,33 +135,28 @@ impl RaftStateMachine<Types> for Machine {
                     applied.voters = StoredMembership::new(Some(entry.log_id), voters);
                     Vec::new()
                 }
-            });
+            };
+            waiting.extend(responder.map(|responder| (responder, replies)));
         }
         self.publish(applied);
-        Ok(replies)
+        for (responder, replies) in waiting {
+            responder.send(replies);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<Voter, EmptyNode>,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<()> {
-        let read = serde_json::from_slice::<Applied>(snapshot.get_ref());
-        let applied = read.map_err(|error| StorageIOError::read_snapshot(Some(meta.signature()), &error))?;
+    async fn install_snapshot(&mut self, _: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
+        let applied: Applied = serde_json::from_slice(&snapshot)?;
         self.store(applied.clone()).await?;
         self.publish(applied);
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let stored = self.stored.lock().await;
         Ok(stored.as_ref().map(Applied::snapshot))
     }

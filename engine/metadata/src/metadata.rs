@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
+use openraft::raft::VoteRequest;
+use openraft::rt::WatchReceiver;
 use openraft::storage::RaftLogStorage;
-use openraft::{Config, EmptyNode, Raft, RaftMetrics, Snapshot, SnapshotPolicy};
+use openraft::{Config, EmptyNode, RaftMetrics, ReadPolicy, SnapshotPolicy};
 use synapse_engine_cluster::{Command, Founding, Reply, State};
 use synapse_engine_identity::{NodeId, Origin};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -21,7 +22,7 @@ use crate::log::Log;
 use crate::machine::Machine;
 use crate::peers::{Answer, Carrier, Letter, Message, Peers, encode};
 use crate::timing::Timing;
-use crate::types::{Types, Voter};
+use crate::types::{Commands, Raft, Snapshot, Types, Voter};
 use crate::voters;
 
 /// Proposals that wait for their turn.
@@ -32,6 +33,8 @@ const COMMANDS_MAX: usize = 32;
 const ENTRIES: u64 = 500;
 /// The pause before a proposal is tried again, if nothing is heard of a new leader before.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Why a leader cannot go on.
+const NO_QUORUM: &str = "too few voters have answered it";
 
 /// The metadata log of a running node.
 #[derive(derive_more::Debug)]
@@ -39,7 +42,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub struct Metadata {
     me: Voter,
     timing: Timing,
-    raft: Raft<Types>,
+    raft: Raft,
     disk: Arc<Disk>,
     log: Log,
     machine: Machine,
@@ -61,9 +64,8 @@ pub struct Progress {
     pub voters: Vec<Origin>,
 }
 
-/// Commands that wait to be proposed by this node, and who waits for the replies. These are `None` if the node is not
-/// the leader.
-type Proposal = (Vec<Command>, oneshot::Sender<Result<Option<Vec<Reply>>, Error>>);
+/// Commands that wait to be proposed by this node, and who waits for the answer.
+type Proposal = (Vec<Command>, oneshot::Sender<Answer>);
 
 fn config(timing: Timing) -> Config {
     Config {
@@ -72,6 +74,8 @@ fn config(timing: Timing) -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES),
         max_in_snapshot_log_to_keep: ENTRIES,
         replication_lag_threshold: ENTRIES,
+        // A leader that is restarted would begin an election at once, and unseat the one that has followed it.
+        enable_leader_restore: Some(false),
         ..timing.config()
     }
 }
@@ -148,7 +152,7 @@ impl Metadata {
     /// Whether the log has entries. The cluster may not be founded yet.
     #[must_use]
     pub fn is_begun(&self) -> bool {
-        self.raft.metrics().borrow().last_log_index.is_some()
+        self.raft.metrics().borrow_watched().last_log_index.is_some()
     }
 
     /// Proposes commands, and returns what became of each once they are agreed. The leader may be another node. If an
@@ -171,7 +175,7 @@ impl Metadata {
     pub fn failure(&self) -> Option<String> {
         self.raft
             .metrics()
-            .borrow()
+            .borrow_watched()
             .running_state
             .as_ref()
             .err()
@@ -215,10 +219,10 @@ impl Metadata {
                         // A leader that is frozen never answers.
                         let mut metrics = self.raft.metrics();
                         let is_replaced =
-                            |now: &RaftMetrics<Voter, EmptyNode>| now.current_leader.is_some_and(|now| now != leader);
+                            |now: &RaftMetrics<Types>| now.current_leader.is_some_and(|now| now != leader);
                         tokio::select! {
                             answer = self.peers.ask(leader, message.clone()) => answer,
-                            _ = metrics.wait_for(is_replaced) => Ok(Answer::NotLeader),
+                            _ = metrics.wait_until(is_replaced) => Ok(Answer::NotLeader),
                         }
                     }
                 };
@@ -226,11 +230,11 @@ impl Metadata {
                     Ok(Ok(answer @ (Answer::NotLeader | Answer::Failed(_)))) => refusal(leader, answer),
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(error)) => error.to_string(),
-                    Err(_) if leader == self.me => "too few voters have answered this node".to_owned(),
+                    Err(_) if leader == self.me => format!("{leader}: {NO_QUORUM}"),
                     Err(_) => format!("{leader} has not answered"),
                 };
             }
-            if let Err(error) = &metrics.borrow().running_state {
+            if let Err(error) = &metrics.borrow_watched().running_state {
                 return Err(stopped(error));
             }
             if self.disk.is_stuck() {
@@ -239,22 +243,23 @@ impl Metadata {
             if Instant::now() >= deadline {
                 return Err(Error::NoMajority { waited: patience, why });
             }
-            // A change of the metrics may be a new leader. If there is none, the pause ends by itself.
-            let _ = timeout(RETRY_DELAY, metrics.changed()).await;
+            // If there is no other leader, the pause ends by itself.
+            let _ = timeout(RETRY_DELAY, metrics.wait_until(|now| now.current_leader != leader)).await;
         }
     }
 
-    /// `None` if this node is not the leader.
-    async fn propose_here(&self, commands: Vec<Command>) -> Result<Option<Vec<Reply>>, Error> {
-        let (sender, replies) = oneshot::channel();
-        let closed = || Error::Stopped("it takes no more proposals".to_owned());
-        self.proposals.send((commands, sender)).await.map_err(|_| closed())?;
-        replies.await.map_err(|_| closed())?
+    async fn propose_here(&self, commands: Vec<Command>) -> Answer {
+        let (sender, answer) = oneshot::channel();
+        // A proposal that is not taken is dropped, and so is its sender.
+        drop(self.proposals.send((commands, sender)).await);
+        let closed = |_| Answer::Failed(stopped("it takes no more proposals").to_string());
+        answer.await.unwrap_or_else(closed)
     }
 
     async fn read_here(&self) -> Answer {
-        match self.raft.get_read_log_id().await {
-            Ok((up_to, _)) => Answer::ReadUpTo(up_to.map(|up_to| up_to.index)),
+        match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
+            Ok((up_to, _)) => Answer::ReadUpTo(Some(up_to.log_id().index)),
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Answer::Failed(NO_QUORUM.to_owned()),
             Err(RaftError::APIError(_)) => Answer::NotLeader,
             Err(RaftError::Fatal(error)) => Answer::Failed(error.to_string()),
         }
@@ -295,27 +300,28 @@ impl Metadata {
         let answer = match postcard::from_bytes::<Letter>(message) {
             Ok(letter) if letter.to == self.me => self.perform(letter.message).await,
             Ok(letter) => Answer::Failed(format!("it is {} now, and the message was for {}", self.me, letter.to)),
-            Err(error) => Answer::Failed(format!("it cannot read the message: {error}")),
+            Err(error) => Answer::Failed(format!("it cannot read the message: {error:?}")),
         };
         encode(&answer)
     }
 
     async fn perform(&self, message: Message) -> Answer {
         let answer = match message {
-            Message::Append(request) => self.raft.append_entries(request).await.map(Answer::Appended),
-            Message::Vote(request) => self.raft.vote(request).await.map(Answer::Voted),
-            Message::State { vote, meta, state } => {
-                let snapshot = Box::new(Cursor::new(state));
+            Message::Append(request) => self
+                .raft
+                .append_entries(request)
+                .await
+                .map(|result| Answer::Appended(result.into())),
+            Message::Vote { vote, last } => self.raft.vote(VoteRequest::new(vote, last)).await.map(Answer::Voted),
+            Message::State {
+                vote,
+                meta,
+                state: snapshot,
+            } => {
                 let taken = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
                 taken.await.map(Answer::Taken).map_err(RaftError::Fatal)
             }
-            Message::Propose(commands) => {
-                return match self.propose_here(commands).await {
-                    Ok(Some(replies)) => Answer::Proposed(replies),
-                    Ok(None) => Answer::NotLeader,
-                    Err(error) => Answer::Failed(error.to_string()),
-                };
-            }
+            Message::Propose(commands) => return self.propose_here(commands).await,
             Message::Read => return self.read_here().await,
             Message::End => {
                 let end = self.log.clone().get_log_state().await.map(|log| log.last_log_id);
@@ -341,14 +347,18 @@ impl Metadata {
     /// The leader, if this node knows one.
     #[must_use]
     pub fn leader(&self) -> Option<Origin> {
-        self.raft.metrics().borrow().current_leader.map(|leader| leader.0)
+        self.raft
+            .metrics()
+            .borrow_watched()
+            .current_leader
+            .map(|leader| leader.0)
     }
 
     /// How far this node has come.
     #[must_use]
     pub fn progress(&self) -> Progress {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         Progress {
             term: metrics.current_term,
             last: metrics.last_log_index,
@@ -380,7 +390,7 @@ fn refusal(leader: Voter, answer: Answer) -> String {
 }
 
 /// Proposes what comes in, as the leader. Proposals that wait share an entry.
-async fn propose_together(raft: Raft<Types>, mut coming: mpsc::Receiver<Proposal>) {
+async fn propose_together(raft: Raft, mut coming: mpsc::Receiver<Proposal>) {
     while let Some(first) = coming.recv().await {
         let mut count = first.0.len();
         let mut proposals = vec![first];
@@ -391,33 +401,33 @@ async fn propose_together(raft: Raft<Types>, mut coming: mpsc::Receiver<Proposal
             proposals.push(next);
         }
         let commands = proposals.iter().flat_map(|(commands, _)| commands.clone()).collect();
-        let written = raft.client_write(commands).await;
-        let mut replies = match written {
-            Ok(written) => Ok(written.data.into_iter()),
-            Err(RaftError::APIError(
-                ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
-            )) => Err(None),
-            Err(RaftError::Fatal(error)) => Err(Some(error.to_string())),
-        };
+        let written = raft.client_write(Commands(commands)).await;
+        let mut replies = written.map(|written| written.data.into_iter());
         for (commands, sender) in proposals {
-            let result = match &mut replies {
-                Ok(replies) => Ok(Some(replies.take(commands.len()).collect())),
-                Err(None) => Ok(None),
-                Err(Some(error)) => Err(Error::Stopped(error.clone())),
+            let answer = match &mut replies {
+                Ok(replies) => Answer::Proposed(replies.take(commands.len()).collect()),
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                    if forward.reason == ForwardReason::LeaseExpired =>
+                {
+                    Answer::Failed(NO_QUORUM.to_owned())
+                }
+                // An entry that was discarded here may be agreed all the same. Its commands may be repeated.
+                Err(RaftError::APIError(_)) => Answer::NotLeader,
+                Err(RaftError::Fatal(error)) => Answer::Failed(stopped(error).to_string()),
             };
             // Whoever has proposed may have given up.
-            let _ = sender.send(result);
+            let _ = sender.send(answer);
         }
     }
 }
 
 /// Makes the Raft group follow the members, while this node leads.
 async fn follow_members(
-    raft: Raft<Types>,
+    raft: Raft,
     mut state: watch::Receiver<Arc<State>>,
     mut away: watch::Receiver<BTreeSet<NodeId>>,
 ) {
-    let mut metrics: watch::Receiver<RaftMetrics<Voter, EmptyNode>> = raft.metrics();
+    let mut metrics = raft.metrics();
     loop {
         let known = Arc::clone(&state.borrow_and_update());
         let seen = metrics.borrow_and_update().clone();
@@ -430,6 +440,8 @@ async fn follow_members(
             tracing::info!(?change, "changing who agrees on the metadata");
             if let Err(error) = raft.change_membership(change, false).await {
                 tracing::debug!(%error, "cannot change yet who agrees on the metadata; retrying");
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
             }
         }
         let changed = tokio::select! {

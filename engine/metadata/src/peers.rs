@@ -1,22 +1,22 @@
 //! What the nodes say to each other about the metadata log, and the trait that carries it.
+//!
+//! Nodes of earlier releases read these messages, and postcard goes by position. So a type of openraft is in a message
+//! only while it has the layout of openraft 0.9.
 
 use std::fmt::Debug;
-use std::io::{self, Cursor};
+use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, SnapshotResponse,
-    VoteRequest, VoteResponse,
-};
-use openraft::{EmptyNode, LogId, OptionalSend, Snapshot, SnapshotMeta, Vote};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{EmptyNode, OptionalSend};
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::{Command, Reply};
 use synapse_engine_identity::Origin;
 
-use crate::types::{Types, Voter};
+use crate::types::{LogId, Snapshot, SnapshotMeta, Types, Vote, Voter};
 
 /// Carries messages to other nodes.
 pub trait Carrier: Debug + Send + Sync + 'static {
@@ -31,11 +31,11 @@ pub(crate) enum Message {
     /// Take these entries of the log.
     Append(AppendEntriesRequest<Types>),
     /// Vote for me.
-    Vote(VoteRequest<Voter>),
+    Vote { vote: Vote, last: Option<LogId> },
     /// Take this state in place of the log that has led to it.
     State {
-        vote: Vote<Voter>,
-        meta: SnapshotMeta<Voter, EmptyNode>,
+        vote: Vote,
+        meta: SnapshotMeta,
         state: Vec<u8>,
     },
     /// Propose these commands. The leader is asked.
@@ -49,16 +49,37 @@ pub(crate) enum Message {
 /// What the other node answers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    Appended(AppendEntriesResponse<Voter>),
-    Voted(VoteResponse<Voter>),
-    Taken(SnapshotResponse<Voter>),
+    Appended(Appended),
+    Voted(VoteResponse<Types>),
+    Taken(SnapshotResponse<Types>),
     Proposed(Vec<Reply>),
     ReadUpTo(Option<u64>),
-    End(Option<LogId<Voter>>),
+    End(Option<LogId>),
     /// It is not the leader, and cannot say now.
     NotLeader,
     /// It cannot take part at present.
     Failed(String),
+}
+
+/// What became of entries.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Appended {
+    All,
+    /// No node says this. It keeps the numbers of the others.
+    UpTo(Option<LogId>),
+    /// The log lacks the entry before them.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<Types>> for Appended {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Appended::All,
+            Err(AppendError::Conflict { .. }) => Appended::Conflict,
+            Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote),
+        }
+    }
 }
 
 /// A message, and the incarnation that it is for.
@@ -69,7 +90,7 @@ pub(crate) struct Letter {
 }
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    postcard::to_stdvec(message).expect("names and numbers always encode")
+    postcard::to_vec(message).expect("names and numbers always encode")
 }
 
 /// The other nodes, as openraft reaches them.
@@ -80,7 +101,7 @@ impl Peers {
     /// Asks another node. The error says why there is no answer.
     pub(crate) async fn ask(&self, to: Voter, message: Message) -> io::Result<Answer> {
         let answer = self.0.carry(to.0, encode(&Letter { to, message })).await?;
-        postcard::from_bytes(&answer).map_err(|error| io::Error::other(format!("its answer cannot be read: {error}")))
+        postcard::from_bytes(&answer).map_err(|error| io::Error::other(format!("its answer cannot be read: {error:?}")))
     }
 }
 
@@ -100,69 +121,72 @@ pub(crate) struct Peer {
     target: Voter,
 }
 
-type Asked<T, E> = Result<T, RPCError<Voter, EmptyNode, RaftError<Voter, E>>>;
-
 impl Peer {
-    async fn ask(&self, message: Message) -> Result<Answer, Unreachable> {
-        match self.peers.ask(self.target, message).await {
-            Ok(Answer::Failed(why)) => Err(Unreachable::new(&io::Error::other(why))),
-            answer => answer.map_err(|error| Unreachable::new(&error)),
+    /// openraft leaves the time limits to us, and sends no heartbeat while the one before is unanswered.
+    async fn ask(&self, message: Message, option: &RPCOption) -> Result<Answer, RPCError<Types>> {
+        match tokio::time::timeout(option.hard_ttl(), self.peers.ask(self.target, message)).await {
+            Ok(Ok(Answer::Failed(why))) => Err(Unreachable::from_string(why).into()),
+            Ok(answer) => answer.map_err(|error| Unreachable::new(&error).into()),
+            // This error is not followed by a pause.
+            Err(late) => Err(NetworkError::new(&late).into()),
         }
     }
 }
 
-fn unexpected() -> Unreachable {
-    Unreachable::new(&io::Error::other("it gave an unexpected answer"))
+fn unexpected() -> Unreachable<Types> {
+    Unreachable::from_string("it gave an unexpected answer")
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = Vec<u8>;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Asked<AppendEntriesResponse<Voter>, openraft::error::Infallible> {
-        let Answer::Appended(response) = self.ask(Message::Append(request)).await? else {
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (before, last) = (request.prev_log_id, request.last_log_id());
+        let Answer::Appended(appended) = self.ask(Message::Append(request), &option).await? else {
             return Err(unexpected().into());
         };
-        Ok(response)
+        Ok(match appended {
+            Appended::All => Ok(last),
+            Appended::UpTo(matched) => Ok(matched),
+            Appended::Conflict => Err(AppendError::Conflict {
+                log_id: before.ok_or_else(unexpected)?,
+                hint: None,
+            }),
+            Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<Voter>,
-        _: RPCOption,
-    ) -> Asked<VoteResponse<Voter>, openraft::error::Infallible> {
-        let Answer::Voted(response) = self.ask(Message::Vote(request)).await? else {
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let (vote, last) = (request.vote, request.last_log_id);
+        let Answer::Voted(response) = self.ask(Message::Vote { vote, last }, &option).await? else {
             return Err(unexpected().into());
         };
         Ok(response)
     }
 
-    /// States go out whole, by [`full_snapshot`](RaftNetwork::full_snapshot).
-    async fn install_snapshot(
-        &mut self,
-        _: InstallSnapshotRequest<Types>,
-        _: RPCOption,
-    ) -> Asked<InstallSnapshotResponse<Voter>, openraft::error::InstallSnapshotError> {
-        let error = io::Error::other("states are not sent in pieces");
-        Err(RPCError::Network(NetworkError::new(&error)))
-    }
-
     async fn full_snapshot(
         &mut self,
-        vote: Vote<Voter>,
-        snapshot: Snapshot<Types>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _: RPCOption,
-    ) -> Result<SnapshotResponse<Voter>, StreamingError<Types, Fatal<Voter>>> {
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let message = Message::State {
             vote,
             meta: snapshot.meta,
-            state: Cursor::into_inner(*snapshot.snapshot),
+            state: snapshot.snapshot,
         };
         let answer = tokio::select! {
             closed = cancel => return Err(closed.into()),
-            answer = self.ask(message) => answer?,
+            answer = self.ask(message, &option) => answer?,
         };
         let Answer::Taken(response) = answer else {
             return Err(unexpected().into());
@@ -170,3 +194,6 @@ impl RaftNetwork<Types> for Peer {
         Ok(response)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,21 +3,18 @@
 use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, RaftSnapshotBuilder, StorageError};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, RaftSnapshotBuilder, StorageError};
 use synapse_engine_identity::{Incarnation, Origin};
 use tempfile::TempDir;
 
 use crate::disk::Disk;
 use crate::log::Log;
 use crate::machine::Machine;
-use crate::types::{Types, Voter};
+use crate::types::{Entry, Types, Voter};
 
 impl From<u64> for Voter {
     fn from(number: u64) -> Self {
-        if number == 0 {
-            return Voter::default();
-        }
         Voter(Origin {
             node: format!("n{number}").parse().unwrap(),
             incarnation: Incarnation(1),
@@ -28,7 +25,7 @@ impl From<u64> for Voter {
 struct Stores;
 
 impl StoreBuilder<Types, Log, Machine, TempDir> for Stores {
-    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<Voter>> {
+    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<Types>> {
         let dir = tempfile::tempdir().unwrap();
         let (disk, stored) = Disk::open(dir.path()).await.unwrap();
         let disk = Arc::new(disk);
@@ -37,17 +34,18 @@ impl StoreBuilder<Types, Log, Machine, TempDir> for Stores {
     }
 }
 
-#[test]
-fn the_store_is_what_openraft_expects() {
-    Suite::test_all(Stores).unwrap();
+#[tokio::test]
+async fn the_store_is_what_openraft_expects() {
+    Suite::test_all(Stores).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_state_that_is_remembered_does_not_replace_a_newer_one_that_is_being_installed() {
     let (_dir, _, mut leader) = Stores.build().await.unwrap();
-    let log_id = LogId::new(CommittedLeaderId::new(1, Voter::from(1)), 600);
+    let log_id = openraft::testing::log_id::<Types>(1, Voter::from(1), 600);
     let payload = EntryPayload::Blank;
-    leader.apply([Entry { log_id, payload }]).await.unwrap();
+    let entries = futures_util::stream::iter([Ok((Entry { log_id, payload }, None))]);
+    leader.apply(entries).await.unwrap();
     let newer = leader.build_snapshot().await.unwrap();
 
     let dir = tempfile::tempdir().unwrap();

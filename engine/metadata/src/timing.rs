@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use openraft::{Config, Raft};
+use openraft::Config;
 
-use crate::types::Types;
+use crate::types::Raft;
 
 /// How long the log waits for another node's answer: a round trip, and an fsync there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,21 +41,23 @@ impl Timing {
         near + self.slack() * 10
     }
 
-    /// openraft's `heartbeat_interval` is also the time limit of each `AppendEntries` and of the check before a read,
-    /// and `election_timeout_min` is that of a vote (`replication/mod.rs`, `core/raft_core.rs`).
+    /// openraft's `heartbeat_interval` is also the time limit of each `AppendEntries`, and `election_timeout_min` is
+    /// that of a vote.
     pub(crate) fn config(self) -> Config {
         let answer = u64::try_from(self.answer.as_millis()).expect("it is less than a second");
         Config {
             heartbeat_interval: answer,
             election_timeout_min: answer * 3 / 2,
             election_timeout_max: answer * 3,
+            // A node that comes back hears from the leader before it begins an election.
+            backoff: Some("200ms ...500ms".to_owned()),
             ..Config::default()
         }
     }
 
     /// Sends heartbeats as often as near nodes do, until the log stops. Else a follower with other settings, or of an
     /// earlier version, would begin elections between them.
-    pub(crate) async fn keep_pace(self, raft: Raft<Types>) {
+    pub(crate) async fn keep_pace(self, raft: Raft) {
         if self == Timing::NEAR {
             return;
         }

@@ -1,20 +1,34 @@
 //! What openraft is used with.
 
-use std::io::Cursor;
-
+use openraft::type_config::alias;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::{Command, Reply};
-use synapse_engine_identity::{Incarnation, Origin, ParseOriginError};
+use synapse_engine_identity::{Origin, ParseOriginError};
+
+use crate::machine::Machine;
 
 openraft::declare_raft_types!(
-    /// The types of the metadata log. Proposals that come at the same time share an entry, because openraft waits for the
-    /// disk once for each. The replies are in the order of the entry's commands.
+    /// The types of the metadata log. The replies are in the order of the entry's commands.
     pub(crate) Types:
-        D = Vec<Command>,
+        D = Commands,
         R = Vec<Reply>,
         NodeId = Voter,
         Node = openraft::EmptyNode,
 );
+
+pub(crate) type Raft = openraft::Raft<Types, Machine>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
+pub(crate) type Snapshot = alias::SnapshotOf<Types, Vec<u8>>;
+
+/// What an entry holds. Proposals that come at the same time share one, and so one wait for the disks.
+#[derive(Clone, Debug, Serialize, Deserialize, derive_more::Display)]
+#[display("{} commands", _0.len())]
+#[serde(transparent)]
+pub(crate) struct Commands(pub(crate) Vec<Command>);
 
 /// A member of the Raft group: a node in one incarnation. A node that has lost its disk takes a new incarnation, so it
 /// never votes twice in a term under the same name.
@@ -24,16 +38,6 @@ openraft::declare_raft_types!(
 #[debug("{self}")]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Voter(pub(crate) Origin);
-
-/// openraft asks for a default, and compares votes with it before the first election.
-impl Default for Voter {
-    fn default() -> Self {
-        Voter(Origin {
-            node: "a".parse().expect("a letter is a name"),
-            incarnation: Incarnation(0),
-        })
-    }
-}
 
 impl TryFrom<String> for Voter {
     type Error = ParseOriginError;

@@ -7,7 +7,7 @@ use openraft::{ChangeMembers, EmptyNode, RaftMetrics};
 use synapse_engine_cluster::State;
 use synapse_engine_identity::{CellName, NodeId, Region};
 
-use crate::types::Voter;
+use crate::types::{Types, Voter};
 
 /// So many members vote, unless there are many cells. More make the log slower, and not safer.
 const VOTERS: usize = 7;
@@ -17,7 +17,7 @@ const BEHIND_MAX: u64 = 100;
 /// The next change that makes the group consist of the cluster's members. `None` if it does.
 pub(crate) fn next_change(
     state: &State,
-    metrics: &RaftMetrics<Voter, EmptyNode>,
+    metrics: &RaftMetrics<Types>,
     away: &BTreeSet<NodeId>,
 ) -> Option<ChangeMembers<Voter, EmptyNode>> {
     if !state.is_founded() {

@@ -137,7 +137,7 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
         "took a base backup"
     );
     if section.keep_window.is_some() {
-        let failed = |error| ArchiveError::NotPruned(id.clone(), error);
+        let failed = |error| ArchiveError::NotPruned(id.clone(), Box::new(error));
         let unneeded = Unneeded::find(&archive, Unneeded::KEEP_BACKUPS, section.keep_window)
             .await
             .map_err(failed)?;

@@ -101,15 +101,15 @@ impl Carried {
 }
 
 /// Writes that added to counters, each with the columns for which its addition counts.
-pub(crate) type Adding = SmallVec<[(Author, ColumnSet); 1]>;
+pub(crate) type Adding = SmallVec<(Author, ColumnSet), 1>;
 
 /// Columns that a custom function computes, each set with the writes from whose rows it is computed.
-pub(crate) type Folds = SmallVec<[(SmallVec<[Author; 4]>, Carried); 1]>;
+pub(crate) type Folds = SmallVec<(SmallVec<Author, 4>, Carried), 1>;
 
 /// The unstable writes of one row, usually a few. See [`Register::observe`] for what is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Register {
-    pub(crate) entries: SmallVec<[Entry; 1]>,
+    pub(crate) entries: SmallVec<Entry, 1>,
     /// How many of the table's truncates have been merged in.
     pub(crate) truncates: u32,
     /// How many columns the table was known to have when this register was last used.
@@ -129,7 +129,7 @@ pub enum Target {
 }
 
 /// Writes, each with the columns that it won.
-pub(crate) type Winners = SmallVec<[(Author, Carried); 1]>;
+pub(crate) type Winners = SmallVec<(Author, Carried), 1>;
 
 impl Register {
     /// Whether no write is known.
@@ -303,19 +303,19 @@ impl Register {
 
     /// Divides the columns into sets, each with the writes that carry it. All columns of a set are carried by the same
     /// writes.
-    fn sets(&self, ignoring: Option<Author>) -> SmallVec<[(Carried, SmallVec<[Author; 4]>); 2]> {
-        let carrying: SmallVec<[(Author, Carried); 4]> = self
+    fn sets(&self, ignoring: Option<Author>) -> SmallVec<(Carried, SmallVec<Author, 4>), 2> {
+        let carrying: SmallVec<(Author, Carried), 4> = self
             .but(ignoring)
             .filter(|e| !e.carries_nothing())
             .map(|e| (e.author(), e.carried()))
             .collect();
         // Columns that some write lists are looked at one by one. All other columns are carried by the same writes.
-        let mut named: SmallVec<[ColumnId; 4]> = carrying.iter().flat_map(|(_, c)| c.named().iter()).collect();
+        let mut named: SmallVec<ColumnId, 4> = carrying.iter().flat_map(|(_, c)| c.named().iter()).collect();
         named.sort_unstable();
         named.dedup();
         let members = |carries: &dyn Fn(&Carried) -> bool| {
             let members = carrying.iter().filter(|(_, carried)| carries(carried));
-            members.map(|(by, _)| *by).collect::<SmallVec<[Author; 4]>>()
+            members.map(|(by, _)| *by).collect::<SmallVec<Author, 4>>()
         };
         let rest = Carried::AllBut(named.iter().copied().collect());
         let mut sets = SmallVec::new();
@@ -332,7 +332,7 @@ impl Register {
     pub(crate) fn adding(&self, book: &Book<'_>, ignoring: Option<Author>) -> Adding {
         // Thousands of writes may have added to a counter since a peer was last heard from, so the writes that carry
         // its column are looked up once.
-        let mut carried: SmallVec<[(ColumnId, Epoch); 4]> = SmallVec::new();
+        let mut carried: SmallVec<(ColumnId, Epoch), 4> = SmallVec::new();
         let mut carried_at = |column: ColumnId| {
             let known = carried.iter().find(|(id, _)| *id == column);
             known.map(|(_, epoch)| *epoch).unwrap_or_else(|| {
@@ -379,9 +379,9 @@ impl Register {
         }
         let with_a_say = self.entries.iter().filter(|e| e.existence != Existence::Overruled);
         let dead = with_a_say.clone().all(|e| e.existence == Existence::Dead);
-        let say: SmallVec<[Author; 4]> = with_a_say.map(Entry::author).collect();
+        let say: SmallVec<Author, 4> = with_a_say.map(Entry::author).collect();
         let sets = self.sets(None).into_iter().map(|(_, members)| members);
-        let waits = |set: &SmallVec<[Author; 4]>| set.len() > 1 && book.deciding(greatest(set)).policy == Policy::Error;
+        let waits = |set: &SmallVec<Author, 4>| set.len() > 1 && book.deciding(greatest(set)).policy == Policy::Error;
         let set = sets.chain((!dead).then_some(say)).find(waits)?;
         Some((set[set.len() - 1], set[0]))
     }
@@ -407,12 +407,12 @@ impl Register {
 
     /// The writes that tell the last counter values of a row that does not exist here: a delete, which found the row,
     /// or the write that brings it back. The first of them that has such values counts.
-    pub(crate) fn before(&self, book: &Book<'_>) -> SmallVec<[Author; 2]> {
+    pub(crate) fn before(&self, book: &Book<'_>) -> SmallVec<Author, 2> {
         if mutant!(BaseForgotten) {
             return SmallVec::new();
         }
         let dead = self.entries.iter().filter(|e| e.existence == Existence::Dead);
-        let mut before: SmallVec<[Author; 2]> = dead.map(Entry::author).collect();
+        let mut before: SmallVec<Author, 2> = dead.map(Entry::author).collect();
         before.sort_unstable_by_key(|a| std::cmp::Reverse(book.rank(&Rules::default(), *a)));
         before.extend(self.decisive(book, None));
         before

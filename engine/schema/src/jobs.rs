@@ -103,7 +103,7 @@ impl Changes {
             .await?;
         client.batch_execute("COMMIT").await?;
         // A build that fails leaves an invalid index. A valid one of that name is somebody else's.
-        let invalid = Some(&job.index).filter(|_| !valid);
+        let invalid = (!valid).then_some(&job.index);
         let clear = invalid.map_or_else(String::new, |index| {
             format!("DROP INDEX CONCURRENTLY IF EXISTS {index}")
         });

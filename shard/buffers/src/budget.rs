@@ -70,7 +70,7 @@ impl Account {
         let limit = self.limit - if wanted > SMALL_BYTES_MAX { self.limit / 8 } else { 0 };
         let free = |used: usize| limit.saturating_sub(used - had);
         let take = |used| (wanted <= free(used)).then(|| used - had + wanted);
-        let taken = self.used.fetch_update(Relaxed, Relaxed, take);
+        let taken = self.used.try_update(Relaxed, Relaxed, take);
         taken.map(drop).map_err(|used| Exhausted {
             wanted,
             free: free(used),

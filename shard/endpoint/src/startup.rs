@@ -187,7 +187,7 @@ impl Startup {
                 b"-c" => words.next().unwrap_or_default(),
                 [b'-', b'c' | b'-', setting @ ..] => setting.to_vec(),
                 _ => {
-                    switches.extend(word.iter().flat_map(|byte| [b'\\', *byte]).chain([b' ']));
+                    switches.extend(word.iter().flat_map(|byte| [b'\\', *byte]).chain(*b" "));
                     continue;
                 }
             };

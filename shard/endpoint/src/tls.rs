@@ -13,7 +13,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_context::error::Error;
 use synapse_engine_transport::cert::expires;
-use synapse_wal_client::tls::server_end_point;
+use synapse_wal_client::tls::{provider, server_end_point};
 use tokio_rustls::TlsAcceptor;
 
 /// From here on `status` warns.
@@ -64,7 +64,7 @@ impl Tls {
             Some(path) => verifier(path).map_err(|why| unusable(path, why))?,
             None => WebPkiClientVerifier::no_client_auth(),
         };
-        let mut server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let mut server = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| {
                 Ok(builder
@@ -134,7 +134,7 @@ fn verifier(path: &Path) -> Result<Arc<dyn ClientCertVerifier>, Cause> {
     for authority in CertificateDer::pem_file_iter(path)? {
         roots.add(authority?)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
     Ok(verifier.allow_unauthenticated().build()?)
 }

@@ -225,7 +225,7 @@ impl Reader<'_> {
                         self.key.key_type == KeyType::Text,
                     );
                     let is_null = is_null && (!is_text || self.key.counts_null);
-                    (Some(element).filter(|_| !is_null), after)
+                    ((!is_null).then_some(element), after)
                 }
             };
             match element {

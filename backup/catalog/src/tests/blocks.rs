@@ -92,6 +92,6 @@ fn they_are_written_and_read_back() {
         database: Oid(1),
         tablespace: Oid(2),
     }));
-    let bytes = postcard::to_stdvec(&blocks).unwrap();
+    let bytes = postcard::to_vec(&blocks).unwrap();
     assert_eq!(postcard::from_bytes::<ChangedBlocks>(&bytes).unwrap(), blocks);
 }

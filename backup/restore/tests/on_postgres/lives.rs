@@ -3,7 +3,7 @@
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use synapse_backup_catalog::target::{Side, Target};
 use synapse_backup_restore::{Existing, Options, Restore};
 use synapse_wal_testing::Server;
@@ -88,7 +88,7 @@ async fn live(seed: u64) {
     source.server.psql("INSERT INTO t VALUES (1000)");
     let latest = rows(&source.server);
     let archive = source.archive().await;
-    let wanted = memories.choose_multiple(&mut random, 3);
+    let wanted = memories.sample(&mut random, 3);
     let wanted = wanted.map(|memory| (Target::Time(memory.time, Side::Inclusive), &memory.rows));
     for (target, expected) in wanted.chain([(Target::Latest, &latest)]) {
         let server = source

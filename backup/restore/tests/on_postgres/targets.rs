@@ -3,7 +3,7 @@
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::Manifest;
 use synapse_backup_catalog::target::{Landmark, Moment, Side, Target};

@@ -65,6 +65,10 @@ impl Signer {
 
 impl Wire {
     pub(super) fn new(cloud: Cloud, options: &Options, environment: &[(String, String)]) -> Result<Self, Failure> {
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but aws-lc-rs costs four times its build"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -53,6 +53,7 @@ impl Azurite {
             .try_authorize(&mut request)
             .unwrap();
         // `reqwest` needs a crypto provider for the whole process.
+        #[expect(deprecated, reason = "as the store")]
         drop(rustls::crypto::ring::default_provider().install_default());
         let response = reqwest::Client::new()
             .put(&url)

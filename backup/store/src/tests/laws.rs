@@ -2,7 +2,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
 use crate::{Created, Error, ErrorClass, Store};

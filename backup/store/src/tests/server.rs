@@ -14,7 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{HttpError, StdError};
 use synapse_backup_testing::{Conditions, Disk, ENVIRONMENT, carry_out, service};
@@ -199,7 +199,7 @@ async fn answer(
         *response.status_mut() = status;
         Ok(response)
     };
-    let broken = || Err(HttpError::new(StdError::from("broken on purpose")));
+    let broken = || Err(HttpError::from_std_error(StdError::from("broken on purpose")));
     match fault {
         Fault::None => carry_out(service, request).await,
         Fault::Refused => says(StatusCode::SERVICE_UNAVAILABLE),

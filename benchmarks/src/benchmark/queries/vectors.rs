@@ -2,7 +2,7 @@
 
 use pgvector::Vector;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_postgres::{Client, Statement};
 
 use super::cost::{PATH, Processes};

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use synapse_wal_testing::Server;
 use synapse_wal_xlog::Version;
 use tempfile::TempDir;

@@ -12,7 +12,6 @@ use super::{MAIN, start_cells};
 use crate::cluster::{Cluster, Server, What};
 use crate::has;
 
-const NODE: &str = "../.servers/mcp/bin/node";
 const TOKEN: &str = "a token of the test";
 const SCHEMA: &str = "CREATE TABLE items (tenant int, id int, embedding outside.vector(2), far bool, PRIMARY KEY (tenant, id)); \
     CREATE INDEX ON items USING hnsw (embedding outside.vector_l2_ops); \
@@ -56,7 +55,10 @@ async fn the_official_clients_use_every_tool_over_both_transports_through_a_fail
     is_guarded_and_conforms(url).await;
 
     let mut clients = Vec::new();
-    for (program, script) in [("python3", "tests/agents/client.py"), (NODE, "tests/agents/client.mjs")] {
+    for (program, script) in [
+        ("python3", "tests/agents/client.py"),
+        ("node", "tests/agents/client.mjs"),
+    ] {
         for arguments in [&stdio[..], &[url, TOKEN]] {
             let mut client = Command::new(program);
             client
@@ -167,7 +169,7 @@ async fn is_guarded_and_conforms(url: &str) {
     };
     has(&status("another token", "http://localhost:8000"), "401");
     has(&status(TOKEN, "https://example.com"), "403");
-    let mut suite = Command::new(NODE);
+    let mut suite = Command::new("node");
     let done = suite
         .args(["tests/agents/conformance.mjs", url, TOKEN])
         .output()

@@ -1,7 +1,7 @@
 //! Each cell searches its own HNSW index, and the client gets the nearest vectors of all.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use synapse_shard_relay::wire::put;
 
 use super::shop::connect;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio_postgres::Error;
 
@@ -122,7 +122,7 @@ impl Appends {
         let in_use = self.first_key()..self.first_key() + KEYS;
         let read = client.random.random_range(in_use.clone());
         // All lock their lists in the order of the keys, so none deadlock.
-        let mut keys = in_use.choose_multiple(&mut client.random, 3);
+        let mut keys = in_use.sample(&mut client.random, 3);
         keys.sort_unstable();
         let (a, undone, b) = (keys[0], keys[1], keys[2]);
         let (append, mut reads) = (self.append("($2, ARRAY[$1])"), Vec::new());

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use futures_util::future::LocalBoxFuture;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Client, Port, Workload};
 use crate::checks::loads::{self, LINES, Line};

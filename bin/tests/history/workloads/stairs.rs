@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use futures_util::future::LocalBoxFuture;
-use rand::Rng;
+use rand::RngExt;
 use tokio_postgres::Error;
 
 use super::session::Session;

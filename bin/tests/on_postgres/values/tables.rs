@@ -26,7 +26,7 @@ async fn generated_and_identity_columns_have_one_value_everywhere() {
             INSERT INTO serials (a) SELECT '{node}' FROM generate_series(1, 50); \
             INSERT INTO sums (id, a) SELECT {} + i, i FROM generate_series(1, 50) i",
                     &node[1..],
-                    &node[1..].repeat(3)
+                    node[1..].repeat(3)
                 ),
             )
             .await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use foca_rand::RngExt;
+use rand::RngExt;
 
 use super::*;
 
@@ -46,9 +46,9 @@ impl World {
             flying: Vec::new(),
             round_trip,
         };
-        for one in 0..nodes {
+        for (one, presence) in world.nodes.iter_mut().enumerate() {
             for other in (0..nodes).filter(|other| *other != one) {
-                world.nodes[one].meet(node(other));
+                presence.meet(node(other));
             }
         }
         world

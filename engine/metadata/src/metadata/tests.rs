@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Mutex;
@@ -122,7 +123,7 @@ impl Cluster {
     async fn leader(&self) -> Origin {
         let mut metrics = self.net.nodes.lock().unwrap().values().next().unwrap().raft.metrics();
         let led = metrics
-            .wait_for(|metrics| metrics.current_leader.is_some())
+            .wait_until(|metrics| metrics.current_leader.is_some())
             .await
             .unwrap();
         led.current_leader.unwrap().0
@@ -164,7 +165,7 @@ async fn the_rest_goes_on_without_the_leader_and_it_learns_what_it_missed() {
     assert_eq!(cluster.set(other, "without it").await.unwrap(), [Reply::Changed]);
     let alone = Arc::clone(&cluster.net.nodes.lock().unwrap()[&leader]);
     let proposed = alone.propose(vec![], Duration::from_millis(500)).await;
-    assert!(matches!(proposed, Err(Error::NoMajority { .. })), "{proposed:?}");
+    assert_matches!(proposed, Err(Error::NoMajority { why, .. }) if why.ends_with(NO_QUORUM));
     cluster.net.cut.lock().unwrap().clear();
     let state = alone.read(PATIENCE).await.unwrap();
     assert_eq!(state.setting("x"), Some("without it"));
@@ -183,7 +184,7 @@ async fn voters_follow_the_members() {
     let voters = async |cluster: &Cluster, expected: &[u16]| {
         let expected: BTreeSet<Voter> = expected.iter().map(|number| Voter(life(*number))).collect();
         let mut metrics = cluster.node(1).raft.metrics();
-        let reached = metrics.wait_for(|metrics| {
+        let reached = metrics.wait_until(|metrics| {
             let group = metrics.membership_config.membership();
             group.voter_ids().collect::<BTreeSet<_>>() == expected && group.get_joint_config().len() == 1
         });
@@ -207,7 +208,7 @@ async fn a_late_node_gets_the_state_in_place_of_the_log() {
     for number in 0..3 * ENTRIES {
         cluster.set(1, &number.to_string()).await.unwrap();
     }
-    let purged = cluster.node(1).raft.metrics().borrow().purged;
+    let purged = cluster.node(1).raft.metrics().borrow_watched().purged;
     assert!(purged.is_some_and(|purged| purged.index > ENTRIES), "{purged:?}");
     cluster.start(life(2)).await;
     let commands = vec![Command::Member(MemberChange::Join(life(2)))];

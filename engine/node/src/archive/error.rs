@@ -31,7 +31,7 @@ pub enum ArchiveError {
     )]
     Checksums { id: String, pages: usize, first: String },
     #[error("backup {0} is complete, and old ones cannot be deleted: {why}", why = with_causes(.1))]
-    NotPruned(String, #[source] synapse_backup_restore::Error),
+    NotPruned(String, #[source] Box<synapse_backup_restore::Error>),
 }
 
 fn with_causes(error: &impl std::error::Error) -> String {

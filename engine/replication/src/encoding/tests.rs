@@ -84,7 +84,7 @@ fn a_register_with_one_write_takes_32_bytes() {
         epoch: Epoch(0),
     };
     let register = Register {
-        entries: SmallVec::from_elem(Entry::new(author, Existence::Live, Carried::ALL), 1),
+        entries: SmallVec::from([Entry::new(author, Existence::Live, Carried::ALL)]),
         truncates: 0,
         width: 1,
     };

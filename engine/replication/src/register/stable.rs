@@ -38,8 +38,8 @@ impl Register {
             self.entries.clear();
             return;
         }
-        let mut kinds: SmallVec<[Kind; 4]> = SmallVec::new();
-        let mut kind_of: SmallVec<[usize; 8]> = SmallVec::with_capacity(self.entries.len());
+        let mut kinds: SmallVec<Kind, 4> = SmallVec::new();
+        let mut kind_of: SmallVec<usize, 8> = SmallVec::with_capacity(self.entries.len());
         for (at, entry) in self.entries.iter().enumerate() {
             let known = kinds.iter().position(|kind| self.entries[kind.first].is_like(entry));
             let kind = known.unwrap_or_else(|| {

@@ -50,7 +50,7 @@ impl<O: Overflow> Registers<O> {
     /// columns comes with those transactions, in the order of their time.
     pub fn folds(&mut self, row: RowId) -> Vec<(Vec<TxnId>, Carried)> {
         let folds = self.read(row, |all, register| register.folds(&all.book(row.table), None));
-        let named = |members: smallvec::SmallVec<[Author; 4]>| members.into_iter().map(|a| self.txn(a)).collect();
+        let named = |members: smallvec::SmallVec<Author, 4>| members.into_iter().map(|a| self.txn(a)).collect();
         folds
             .into_iter()
             .map(|(members, columns)| (named(members), columns))

@@ -53,7 +53,7 @@ impl Searching for Search<'_> {
                 || term.node.is_free(Object::Claim(value), Mode::Shared) || world.has(Mutant::ClaimNotAwaited);
             world.soon(is_free).await.then_some(()).ok_or(())?;
             world.pause(2).await;
-            let seen = Some(term.newest()).filter(|_| term.is_present()).ok_or(())?;
+            let seen = term.is_present().then_some(term.newest()).ok_or(())?;
             let served = seen.placement.serves & shards;
             let found = holder(world, &seen, value, keys_of(served));
             all.push(found.map_or(Sighting::Free(served), |key| Sighting::Taken(shard_of(key))));

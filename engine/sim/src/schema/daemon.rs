@@ -51,7 +51,7 @@ impl World {
         daemon.round.take_if(|(_, turn, _)| !database.is_open(*turn));
         let Some(open) = &mut database.open else { return };
         if daemon.round.is_none() && open.after.is_none() && has_lease {
-            database.claim = Some(open.turn).filter(|_| self.omission != Some(Omission::Claim));
+            database.claim = (self.omission != Some(Omission::Claim)).then_some(open.turn);
             let others = names.iter().copied().filter(|it| *it != database.origin.node);
             let absent = others.filter(|_| self.rng.one_in(6)).collect();
             let round = Round::opening_without(&names, &absent);
@@ -191,7 +191,7 @@ impl World {
             }
             Message::Done { round, stage, last } => {
                 let (.., round) = daemon.round.as_mut().filter(|(id, ..)| *id == round)?;
-                round.answered(sender, stage, Some(last).filter(|_| stage != Stage::CatchUp));
+                round.answered(sender, stage, (stage != Stage::CatchUp).then_some(last));
             }
             Message::IsIdle(asked) => {
                 let is_idle = database.claim.is_none_or(|claim| !database.is_open(claim));

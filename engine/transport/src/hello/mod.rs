@@ -107,9 +107,9 @@ impl Hello {
         let mut out = BytesMut::new();
         out.put_slice(&MAGIC);
         out.put_u16_le(self.protocols.first);
-        out.put_slice(&postcard::to_stdvec(&body).expect("strings and numbers always encode"));
+        out.put_slice(&postcard::to_vec(&body).expect("strings and numbers always encode"));
         if !self.cell.is_main() {
-            out.put_slice(&postcard::to_stdvec(&self.cell).expect("a string always encodes"));
+            out.put_slice(&postcard::to_vec(&self.cell).expect("a string always encodes"));
         }
         out.freeze()
     }
@@ -135,7 +135,7 @@ impl Hello {
             return Err(refused);
         }
         let (body, trailing) =
-            postcard::take_from_bytes::<HelloV1>(body).map_err(|e| Refusal::malformed(e.to_string()))?;
+            postcard::take_from_bytes::<HelloV1>(body).map_err(|e| Refusal::malformed(format!("{e:?}")))?;
         let cell = match postcard::take_from_bytes::<CellName>(trailing) {
             Ok((cell, [])) if !cell.is_main() => cell,
             Err(_) if trailing.is_empty() => CellName::MAIN,
@@ -259,7 +259,7 @@ impl Refusal {
     /// The payload of an ERROR frame.
     pub(crate) fn encode(&self) -> Bytes {
         let text = clip(&self.to_string(), TEXT_MAX);
-        postcard::to_stdvec(&(self.class(), text))
+        postcard::to_vec(&(self.class(), text))
             .expect("a class and a text always encode")
             .into()
     }

@@ -17,6 +17,15 @@ use super::verify::{ClientVerifier, Roots, ServerVerifier};
 use crate::cert::{ClusterName, Issued, Lifetime, PeerName, fingerprint, pem};
 use crate::{Error, Result};
 
+/// The cryptography of links.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc-rs costs four times its build"
+)]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// The protocol name in ALPN. TLS refuses connections made for any other protocol.
 const ALPN: &[u8] = b"synapse-link";
 /// The protocol in which a node without a certificate asks for one.
@@ -70,7 +79,7 @@ impl TlsMaterial {
     /// [`Error::File`] when a file cannot be read, [`Error::Certificate`] when its content is wrong. An expired
     /// certificate, or one of another authority, is detected only when a peer checks it.
     pub fn load(files: Option<&TlsFiles>, issued: &Issued, trust: &Arc<Trust>) -> Result<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = provider();
         let (certificate, key) = match files {
             _ if issued.exists() => (issued.own(), issued.own()),
             Some(files) => (files.certificate.clone(), files.key.clone()),
@@ -231,7 +240,7 @@ fn leads_to(own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], root
     };
     let last = own_life.expires.min(root_life.expires) - Duration::from_secs(1);
     let last = UnixTime::since_unix_epoch(last.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let algorithms = provider().signature_verification_algorithms;
     ParsedCertificate::try_from(own).is_ok_and(|own| {
         verify_server_cert_signed_by_trust_anchor(&own, &store, intermediates, last, algorithms.all).is_ok()
     })
@@ -270,7 +279,7 @@ fn dialling(mut config: ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
 
 /// For a node that has no certificate yet. It knows the cluster, and the fingerprints of its authorities.
 pub(crate) fn applying_client(cluster: ClusterName, authorities: Vec<Fingerprint>) -> Arc<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     let check = ServerVerifier {
         roots: Roots::Pinned(authorities),
         provider: Arc::clone(&provider),

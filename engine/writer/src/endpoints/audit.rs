@@ -79,7 +79,6 @@ impl EndpointLogs {
     }
 
     /// The entries of each endpoint without a server that is connected. They and the filter are JSON.
-    #[must_use]
     pub fn list(&self, filter: Vec<u8>, patience: Duration) -> BoxFuture<'static, Vec<(NodeId, Entries)>> {
         let latest = |((name, _), ways): (&(NodeId, u64), &Vec<Weak<Log>>)| {
             Some((*name, ways.iter().rev().find_map(Weak::upgrade)?))

@@ -178,7 +178,7 @@ impl<C: Cells> Searching for Search<'_, '_, C> {
 
 impl<C: Cells> SearchingIds for Search<'_, '_, C> {
     async fn search_in(&mut self, role: LoanRole, shards: ShardSet) -> Result<Vec<Sighting>, Failure> {
-        let done = Some(self.batch.cell).filter(|_| self.batch.ids == Ids::Passed);
+        let done = (self.batch.ids == Ids::Passed).then_some(self.batch.cell);
         let is_asked = |cell: &CellName| Some(*cell) != done && cell.is_main() == (role == LoanRole::Lends);
         self.branches.cells.follow_map();
         let all = self.branches.state().map.iter().flat_map(|map| map.placements());

@@ -239,7 +239,7 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
             Err(failure) => return Outcome::Aborted(failure),
         }
         // After an error of the note, COMMIT rolls back.
-        let note = Some(note).filter(|_| !others.is_empty());
+        let note = (!others.is_empty()).then_some(note);
         let queries = Vec::from_iter(note.into_iter().chain([InternalSql::Text("COMMIT".to_owned())]));
         self.state = State::Ended;
         let answer = self

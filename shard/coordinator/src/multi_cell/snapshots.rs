@@ -269,10 +269,7 @@ pub(crate) async fn join_together(branches: &mut Branches<'_, impl Cells>, wante
     }
     // No cell can be marked before the first branch has its snapshot. So each that comes later may show a new commit.
     let is_proven = branches.connections.parked.is_empty() || !branches.ledger.snapshots.is_empty();
-    let (earlier, believed) = (
-        Some(branches.connections.cells()).filter(|_| is_proven),
-        believe_map(branches),
-    );
+    let (earlier, believed) = (is_proven.then(|| branches.connections.cells()), believe_map(branches));
     branches
         .join(BTreeSet::from_iter(believed.into_keys().chain([wanted])))
         .await?;

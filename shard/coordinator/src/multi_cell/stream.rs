@@ -300,7 +300,7 @@ async fn stop_others(branches: &mut Branches<'_, impl Cells>, failure: Failure) 
 fn copied(data: &[u8], header: Header, is_first: bool, is_repeated: bool) -> Option<&[u8]> {
     match header {
         Header::None => Some(data),
-        Header::Line => Some(data).filter(|_| !is_repeated),
+        Header::Line => (!is_repeated).then_some(data),
         Header::Binary => {
             let own = if is_first { BINARY_HEADER_BYTES } else { 0 };
             let end = if data.get(own..)? == BINARY_TRAILER {

@@ -10,7 +10,7 @@ mod verify;
 
 use std::sync::Arc;
 
-use rustls::crypto::ring;
+use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, SupportedProtocolVersion, version};
 
 pub use binding::server_end_point;
@@ -23,6 +23,16 @@ use crate::error::Error;
 
 /// The name of PostgreSQL's protocol in TLS (`PG_ALPN_PROTOCOL` in `pqcomm.h`).
 const ALPN: &[u8] = b"postgresql";
+
+/// The cryptography of connections to servers and from their clients.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc-rs costs four times its build"
+)]
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// The rustls configuration that `dsn` asks for; `None` for `sslmode=disable`.
 ///
@@ -37,7 +47,7 @@ pub fn client_config(dsn: &Dsn) -> Result<Option<ClientConfig>, Error> {
     let Some(trust) = trust(dsn)? else {
         return Ok(None);
     };
-    let provider = Arc::new(ring::default_provider());
+    let provider = provider();
     let algorithms = provider.signature_verification_algorithms;
     let client = material::client(dsn, &provider)?;
     let builder = ClientConfig::builder_with_provider(provider)

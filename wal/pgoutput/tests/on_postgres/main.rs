@@ -165,7 +165,7 @@ fn a_walsender_sends_the_bytes_that_sql_shows() {
     // The client ends each message with a newline.
     let shown_lines: Vec<u8> = shown
         .iter()
-        .flat_map(|bytes| bytes.iter().copied().chain([b'\n']))
+        .flat_map(|bytes| bytes.iter().copied().chain(*b"\n"))
         .collect();
     assert_eq!(sent.len(), shown_lines.len());
     assert!(sent == shown_lines, "the bytes differ");

@@ -1,7 +1,5 @@
 //! The law **cells are apart**.
 
-use proptest::prelude::*;
-
 use super::*;
 use crate::reconfiguration::may_give_up;
 use crate::succession::half;

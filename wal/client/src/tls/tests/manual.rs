@@ -5,7 +5,6 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring;
 use rustls::{CertificateError, Error};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -42,7 +41,7 @@ impl Case<'_> {
             Some(_) => Trust::ChainAndName(authorities),
             None => Trust::Chain(authorities),
         };
-        let check = ServerCheck::new(trust, ring::default_provider().signature_verification_algorithms);
+        let check = ServerCheck::new(trust, crate::tls::provider().signature_verification_algorithms);
         let name = ServerName::try_from(host.unwrap_or("elsewhere")).unwrap();
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
         let now = UnixTime::since_unix_epoch(since + days * DAY);
