@@ -39,7 +39,7 @@ impl Logs {
     #[must_use]
     pub fn below(scratch: &Path) -> Logs {
         let test = std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| "unnamed".to_owned());
-        Logs::kept_in(&crate::initdb::build_scratch().join("failures").join(test), scratch)
+        Logs::kept_in(&crate::target::scratch().join("failures").join(test), scratch)
     }
 
     fn kept_in(folder: &Path, scratch: &Path) -> Logs {

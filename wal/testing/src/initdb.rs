@@ -31,13 +31,7 @@ fn made_by(initdb: &Command) -> PathBuf {
     let mut hash = DefaultHasher::new();
     initdb.get_program().hash(&mut hash);
     initdb.get_args().for_each(|argument| argument.hash(&mut hash));
-    build_scratch().join(format!("initialized/{:016x}", hash.finish()))
-}
-
-/// `target/tmp`. Cargo tells only integration tests where that is.
-pub(crate) fn build_scratch() -> PathBuf {
-    let program = std::env::current_exe().expect(EXPECTED);
-    program.ancestors().nth(3).expect(EXPECTED).join("tmp")
+    crate::target::scratch().join(format!("initialized/{:016x}", hash.finish()))
 }
 
 /// Copies a directory, with owners and modes.

@@ -18,6 +18,7 @@ mod initdb;
 mod page;
 mod server;
 mod surface;
+mod target;
 mod volume;
 
 pub use cases::Cases;
@@ -27,4 +28,5 @@ pub use initdb::initialize;
 pub use page::Page;
 pub use server::{Server, output, read, server_bin};
 pub use surface::Surface;
+pub use target::example;
 pub use volume::volume;

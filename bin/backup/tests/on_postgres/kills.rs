@@ -2,7 +2,7 @@
 //! archive, and the archive must match what the server wrote.
 
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -11,7 +11,7 @@ use std::time::Instant;
 use synapse_backup_archive::Archive;
 use synapse_backup_store::{Options, Store};
 use synapse_backup_testing::ENVIRONMENT;
-use synapse_wal_testing::{Server, output};
+use synapse_wal_testing::{Server, example, output};
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::Version;
 use tempfile::TempDir;
@@ -43,12 +43,7 @@ impl Cluster {
     }
 
     fn store(&self) -> Process {
-        let program = std::env::current_exe().unwrap();
-        let program = program
-            .parent()
-            .and_then(Path::parent)
-            .unwrap()
-            .join("examples/s3_directory");
+        let program = example("s3_directory");
         assert!(
             program.exists(),
             "{} is missing; hint: cargo build -p synapse-bin-backup --examples",
