@@ -8,7 +8,7 @@ const expected = { mood: "glad", sizes: ["s", "l"], price: 7, mails: ["A@b"] };
 
 // It looks all arrays up on its first connection, and uses them for the whole pool.
 function postgresJs() {
-  const pools = ports.map((port) => require("postgres")(url(port)));
+  const pools = ports.map((port) => require("postgres").default(url(port)));
   return async (writes, id) => {
     const sql = pools[writes ? 0 : 1];
     if (writes) await sql`UPDATE item SET sizes = ${["s", "l"]} WHERE id = ${id}`;
