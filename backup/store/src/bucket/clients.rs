@@ -71,6 +71,8 @@ fn google(location: &Bucket, options: &Options, environment: &Environment) -> Re
     }
     let client = builder
         .with_bucket_name(&location.name)
+        // A batch goes to another API, which an endpoint may lack. Its 404 would pass for objects that are gone.
+        .with_disable_bulk_delete(true)
         .with_http_connector(Wire::new(location.cloud, options, environment)?)
         .with_retry(once())
         .build();
