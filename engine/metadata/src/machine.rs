@@ -116,7 +116,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok((applied.last, applied.voters))
     }
 
-    /// Whoever has a reply finds its command in the state, so the replies wait until that is published.
+    /// Replies are sent after the new state is published, so that a caller can read its own write.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
