@@ -1,7 +1,7 @@
 apiVersion: v2
 name: synapsedb
 description: Stock PostgreSQL servers as one active-active cluster
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0
 # From then on a pod of a StatefulSet has its index as a label.
 kubeVersion: ">=1.28.0-0"
