@@ -41,11 +41,15 @@ autovacuum = off
 
 /// Where the programs of a server are that `.ci/prerequisites` has found or installed: `14` to `18`, or `own` for this
 /// machine's own, which has all of PostgreSQL's programs. That it is missing is a failure of the test, not a reason to
-/// skip it.
+/// skip it. `make test` installs only the machine's own, and sets `SYNAPSE_OWN_SERVER` to have it stand for all.
 #[must_use]
 pub fn server_bin(name: &str) -> PathBuf {
-    // The one server of 16 is the one with pgvector.
-    let name = if name == "16" { "vector" } else { name };
+    let name = match name {
+        _ if std::env::var_os("SYNAPSE_OWN_SERVER").is_some() => "own",
+        // The one server of 16 is the one with pgvector.
+        "16" => "vector",
+        name => name,
+    };
     let servers = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.servers");
     let bin = servers.join(name).join("bin");
     assert!(
