@@ -16,8 +16,8 @@ TARGETS ?= 1000
 LIVES ?= 100
 KILLS ?= 150
 MAJORS ?= 15 16 17 18
-# The releases that users have. Each has a test of its own in bin/tests/upgrade.
-RELEASES ?= f56b5d0 2613dd2 14336823
+# The releases that users have. Each has a test of its own in bin/tests/upgrade, and the last runs beside this version.
+RELEASES ?= f56b5d0 2613dd2 14336823 e65a94c1
 RELEASED := target/released
 TESTED := $(or $(SYNAPSE_TEST_PROGRAMS),target/debug)
 PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
@@ -30,7 +30,7 @@ soak soak-volume soak-schema soak-failover: export SYNAPSE_FULL_VOLUME = 1
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: ## A cluster under load on every node at once, a failover, a second cell, and proof that nothing is lost (DURATION=20 NODES=3 SHARDS=yes)
+demo: ## A cluster with many writers and then with one, a failover, a second cell, and proof that nothing is lost (DURATION=20 NODES=3 SHARDS=yes)
 	@.ci/prerequisites demo
 	@[ -e target/demo/synapsectl ] || echo 'Building SynapseDB: about seven minutes on two cores, this once.'
 	@cargo build --profile demo -p synapse-bin
@@ -105,7 +105,7 @@ sim-mutants: ## Show that the simulation finds faults that are put in on purpose
 .PHONY: released
 released: $(RELEASES:%=$(RELEASED)/%/synapsed)
 
-upgrade: released ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
+upgrade: released ## A cluster of each release is upgraded, that of the last under load; builds these once (RELEASES=e65a94c1)
 	@.ci/prerequisites test
 	@cargo nextest run --workspace --test upgrade --test-threads 1 $(RELEASES:%=of_%)
 

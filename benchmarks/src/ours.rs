@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
-use synapse_engine_sandbox::{NodeRecord, Options, PgBin, Record, Sandbox, What, first_free_base};
+use synapse_engine_sandbox::{NodeRecord, Options, PgBin, Record, Sandbox, What, Writers, first_free_base};
 use synapse_wal_types::Lsn;
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -74,6 +74,8 @@ impl Ours {
             synapsed: Some(session.options.daemon()),
             pg_bin: PgBin::All(bin.to_owned()),
             endpoint: endpoint.map(str::to_owned),
+            writers: endpoint.is_none().then_some(Writers::Many),
+            trust: true,
             ..Options::new(place.to_owned())
         };
         let sandbox = Sandbox::up(&options, &narrate).await?;
@@ -82,6 +84,7 @@ impl Ours {
             ours.tune(&node, What::Both).await?;
         }
         ours.wait_replicating().await?;
+        ours.sandbox.record().write_on_first_nodes().await?;
         Ok(ours)
     }
 

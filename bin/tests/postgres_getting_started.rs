@@ -32,7 +32,7 @@ fn a_reader_of_getting_started_ends_with_three_equal_nodes() {
         String::from_utf8_lossy(&logs.stdout)
     );
     for node in ["n1", "n2", "n3"] {
-        assert!(said.contains(&format!("written on {node}")), "{said}");
+        assert!(said.contains(&format!("written through {node}")), "{said}");
     }
     assert!(said.contains("all requirements are met"), "{said}");
 }

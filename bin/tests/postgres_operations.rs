@@ -45,8 +45,9 @@ fn commands(page: &str) -> BTreeSet<String> {
 #[test]
 fn every_command_of_the_operations_page_does_what_it_says() {
     let (servers, _) = GETTING_STARTED.split_once("## 5.").unwrap();
-    // The test of that page may run at the same time.
+    // The stories of `life` have one writer. The test of that page may run at the same time.
     let servers = servers
+        .replace("\n[endpoint]\nlisten = \"127.0.0.1:753$i\"\n", "writers = \"many\"\n")
         .replace("754$i", "757$i")
         .replace("755$i", "758$i")
         .replace("756$i", "759$i");

@@ -34,6 +34,9 @@ pub(crate) enum Ended {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Done {
     pub(crate) equal: bool,
+    /// What only one server has.
+    #[serde(default)]
+    pub(crate) unreplicated: Vec<String>,
 }
 
 /// One line of the answer.

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use synapse_bin_console::{Output, narrate};
@@ -46,7 +46,7 @@ pub(crate) enum Sandbox {
     Start(OneNode),
     /// Kill a node: SIGKILL
     Kill(OneNode),
-    /// Run SQL on one node or on all
+    /// Run SQL through the endpoint, on one node, or on all
     Sql(Sql),
     /// Run the proxies of `up --round-trip`
     #[command(hide = true)]
@@ -66,7 +66,7 @@ pub(crate) struct Up {
     /// Number of nodes in each cell
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Number of cells: main, b, c and so on. More than one implies --endpoint
+    /// Number of cells: main, b, c and so on. More than one needs endpoints
     #[arg(long, default_value_t = 1)]
     cells: usize,
     /// The first port: node i (from 0) has PostgreSQL at base + 10 i, its link at + 1, its API at + 2
@@ -81,9 +81,15 @@ pub(crate) struct Up {
     /// Whether schema changes are replicated [default: replicate]
     #[arg(long, value_name = "MODE", value_parser = ["replicate", "manual"])]
     schema_changes: Option<String>,
-    /// Give each node an endpoint with quorum commit: writer port at + 3, reader port at + 4. KEYS is like 'pool-size = 5, split = true'
+    /// Further keys of the endpoints, like 'pool-size = 5, split = true'. The writer port is at + 3, and the reader port at + 4
     #[arg(long, value_name = "KEYS", num_args = 0..=1, default_missing_value = "")]
     endpoint: Option<String>,
+    /// Whether only the writer takes writes, or every server. With many, only --endpoint gives the nodes endpoints [default: one]
+    #[arg(long)]
+    writers: Option<Writers>,
+    /// Ask for no password. Every user of this machine is then a superuser of the servers
+    #[arg(long)]
+    trust: bool,
     /// The regions that the nodes get in turn, like us,eu,ap
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     regions: Vec<Region>,
@@ -93,6 +99,12 @@ pub(crate) struct Up {
     /// The daemon; by default synapsed beside this program
     #[arg(long)]
     synapsed: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Writers {
+    One,
+    Many,
 }
 
 /// Options of `stop`, `start` and `kill`.
@@ -127,9 +139,9 @@ pub(crate) struct Sql {
     #[arg(long)]
     dir: PathBuf,
     /// On every node, one after the other
-    #[arg(long, required_unless_present = "node", conflicts_with = "node")]
+    #[arg(long, conflicts_with = "node")]
     all: bool,
-    /// On this node
+    /// On this node's own port
     #[arg(long)]
     node: Option<String>,
     /// The statements, run as one transaction
@@ -205,9 +217,18 @@ impl Sql {
         };
         let nodes: Vec<&NodeRecord> = match &self.node {
             Some(name) => vec![record.node(name)?],
-            None => record.nodes.iter().collect(),
+            None if self.all => record.nodes.iter().collect(),
+            None => Vec::new(),
         };
         let mut all = Vec::new();
+        if nodes.is_empty() {
+            ensure!(
+                record.endpoint.is_some(),
+                "this sandbox has no endpoints; hint: add --node NAME or --all"
+            );
+            let (node, results) = ("endpoint".to_owned(), library::run_sql_on_writer(&record, &text).await?);
+            all.push(NodeResults { node, results });
+        }
         for node in nodes {
             let results = match self.node {
                 Some(_) => run_sql(node, &record.database, &text).await?,
@@ -245,7 +266,14 @@ impl From<Up> for library::Options {
             database: up.database,
             synapsed: up.synapsed,
             schema_changes: up.schema_changes,
-            endpoint: up.endpoint.or_else(|| (up.cells > 1).then(String::new)),
+            endpoint: up
+                .endpoint
+                .or_else(|| (up.cells > 1 || up.writers != Some(Writers::Many)).then(String::new)),
+            writers: up.writers.map(|writers| match writers {
+                Writers::One => library::Writers::One,
+                Writers::Many => library::Writers::Many,
+            }),
+            trust: up.trust,
             regions: library::Regions {
                 names: up.regions,
                 round_trip: up.round_trip,

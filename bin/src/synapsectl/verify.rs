@@ -80,6 +80,7 @@ async fn compare(ways: &[Way], output: Output, tables: &[String], resume: Option
     query.extend(tables.iter().map(|table| format!("table={}", escaped(table))));
     query.extend(resume.iter().map(|token| format!("after={}", escaped(&token.after))));
     let (mut equal, mut all, mut text) = (SoFar::of(resume.as_ref()) == SoFar::Equal, Vec::new(), String::new());
+    let mut unreplicated = Vec::new();
     for Way { cell, reach, .. } in ways {
         if ways.len() > 1 {
             synapse_bin_console::narrate(&format!("comparing the nodes of cell {cell}"));
@@ -108,8 +109,19 @@ async fn compare(ways: &[Way], output: Output, tables: &[String], resume: Option
         }
         (equal, text) = (equal && verdict.equal, text + &verdict.text());
         all.extend(tables);
+        if let Ended::Done(done) = ended {
+            text.extend(done.unreplicated.iter().flat_map(|thing| [thing, "\n"]));
+            unreplicated.extend(done.unreplicated);
+        }
     }
-    output.pass(&format!("{{\"equal\":{equal},\"tables\":[{}]}}", joined(&all)), || text)?;
+    let more = match unreplicated.is_empty() {
+        true => String::new(),
+        false => format!(",\"unreplicated\":{}", serde_json::to_string(&unreplicated)?),
+    };
+    output.pass(
+        &format!("{{\"equal\":{equal},\"tables\":[{}]{more}}}", joined(&all)),
+        || text,
+    )?;
     Ok(Exit::of_check(equal))
 }
 

@@ -28,7 +28,7 @@ use synapse_engine_sandbox::{Error, NodeRecord, Options, PgBin, Sandbox};
 use synapse_wal_testing::{Logs, out_of_time};
 
 pub(crate) use servers::{MIXED, Server};
-pub(crate) use synapse_engine_sandbox::What;
+pub(crate) use synapse_engine_sandbox::{What, Writers};
 
 /// The range of first ports for clusters. It is below the ports that the system uses for outgoing connections.
 const BASES: (u16, u16) = (10_000, 30_000);
@@ -56,10 +56,12 @@ pub(crate) struct Programs {
     pub(crate) schema_changes: Option<&'static str>,
     /// Further keys of `[endpoint]`; `None` leaves the section out.
     pub(crate) endpoint: Option<String>,
+    /// `[cluster] writers`; `None` leaves it out.
+    pub(crate) writers: Option<Writers>,
 }
 
 impl Cluster {
-    /// Starts a cluster of nodes with these servers. All are ready when it returns, and schema changes travel.
+    /// Starts a cluster of many writers with these servers. All are ready when it returns, and schema changes travel.
     pub(crate) async fn start(servers: &[Server]) -> Cluster {
         Cluster::start_in(servers, None).await
     }
@@ -80,6 +82,7 @@ impl Cluster {
             synapsed: daemon(),
             schema_changes,
             endpoint: None,
+            writers: Some(Writers::Many),
         };
         let cluster = Cluster::start_with(servers, |_| programs).await;
         cluster.until_mode(schema_changes.unwrap_or("replicate")).await;
@@ -97,6 +100,8 @@ impl Cluster {
             synapsed: Some(programs.synapsed),
             schema_changes: programs.schema_changes.map(str::to_owned),
             endpoint: programs.endpoint,
+            writers: programs.writers,
+            trust: true,
             initialized: Some(Path::new(env!("CARGO_TARGET_TMPDIR")).join("initialized")),
             ..Options::new(dir.path().join("c"))
         };
@@ -143,7 +148,7 @@ impl Cluster {
         self.dir.path()
     }
 
-    fn sandbox(&self) -> &Sandbox {
+    pub(crate) fn sandbox(&self) -> &Sandbox {
         &self.sandbox.as_ref().expect("it is taken only by drop").0
     }
 

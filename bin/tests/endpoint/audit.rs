@@ -67,11 +67,12 @@ async fn each_change_leaves_an_entry_and_each_token_keeps_to_its_scope() {
     let changes = Vec::from_iter(paths.filter(|it| it.1.get("post").is_some()).map(|it| it.0));
     assert!(changes.len() > 25);
     for path in changes {
+        // The sandbox has moved the writer.
+        let action = path.replace("/v1", "api").replace('/', ".");
+        let before = cluster.outcomes(&action).await.split_whitespace().count();
         cluster.post("n2", path, json!("no request")).await;
-        assert_eq!(
-            cluster.outcomes(&path.replace("/v1", "api").replace('/', ".")).await,
-            "begun refused"
-        );
+        let after = cluster.outcomes(&action).await;
+        assert_eq!(Vec::from_iter(after.split(' ').skip(before)), ["begun", "refused"]);
     }
     let mut console = Raw::connect(cluster.port("n2"), &[("user", "postgres"), ("database", "pgbouncer")]).await;
     console.query("ALTER ROLE app PASSWORD 'hunter2'").await;

@@ -45,7 +45,7 @@ async fn the_owner_dumps_on_every_port_and_restores_anywhere() {
     let [_, peer, _] = &cluster.by_role().await;
     let (own_port, ports) = (cluster.node(peer).postgres_port, cluster.node("n1").endpoint_ports());
     let (plain, endpoint) = (uri(own_port, "plain"), uri(ports[0], "app"));
-    cluster.sql(peer, "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain(peer).await;
     for database in [&plain, &endpoint] {
         run(
             "psql",

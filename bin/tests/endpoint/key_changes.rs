@@ -21,11 +21,12 @@ async fn start(keys: &str) -> Cluster {
     cluster
 }
 
-/// Locks the rows on a server, so that its node stores the writer's commits and does not apply them.
+/// Locks the rows on a server, so that its node stores the writer's commits and does not apply them. The session may write
+/// there.
 async fn locked(cluster: &Cluster, node: &str) -> tokio_postgres::Client {
     let locker = cluster.session(node).await;
     locker
-        .batch_execute("BEGIN; SELECT FROM docs FOR UPDATE")
+        .batch_execute("SET synapse.ddl = 'alone'; BEGIN; SELECT FROM docs FOR UPDATE")
         .await
         .unwrap();
     locker
@@ -173,7 +174,7 @@ async fn a_commit_that_waits_until_it_is_applied_gives_peers_its_values() {
     for node in [a, b] {
         cluster.hold(node, writer).await;
     }
-    cluster.sql(a, "DELETE FROM docs WHERE id = 12").await;
+    cluster.sql_alone(a, "DELETE FROM docs WHERE id = 12").await;
     cluster.until_value(b, ROWS, "11 a").await;
     client.value("UPDATE docs SET place = 9 WHERE id = 12").await;
     cluster.resume_all().await;
@@ -192,7 +193,7 @@ async fn a_row_that_comes_back_takes_its_values_from_a_third_node() {
     cluster.settle().await;
     cluster.hold(a, writer).await;
     cluster.hold(a, b).await;
-    cluster.sql(a, "DELETE FROM docs WHERE id = 11").await;
+    cluster.sql_alone(a, "DELETE FROM docs WHERE id = 11").await;
     let locker = locked(&cluster, a).await;
     client.value("UPDATE docs SET place = -place").await;
     cluster.kill(writer, What::Both).await;

@@ -19,6 +19,8 @@ mod moves;
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod network;
 mod one_node;
+mod one_writer;
+mod only_here;
 mod overlaps;
 mod own_statements;
 mod prepared;
@@ -30,17 +32,19 @@ mod read_laws;
 mod readers;
 mod rounds;
 mod sequences;
+mod server_settings;
 mod sessions;
 mod state;
 mod turns;
 mod twin;
 mod types;
+mod unlogged;
 mod unwell;
 mod void;
 
 use tokio::process::{Child, Command};
 
-use cluster::{Cluster, Programs, Server};
+use cluster::{Cluster, Programs, Server, Writers};
 use raw::Raw;
 
 const THREE: [Server; 3] = [Server::Own, Server::Eighteen, Server::Major("14")];
@@ -54,6 +58,15 @@ async fn start(servers: &[Server], keys: &str) -> Cluster {
 }
 
 async fn start_with(servers: &[Server], keys: &str) -> Cluster {
+    start_for(None, servers, keys).await
+}
+
+/// As [`start_with`], for tests that also write on the own ports of other nodes than the writer.
+async fn start_many(servers: &[Server], keys: &str) -> Cluster {
+    start_for(Some(Writers::Many), servers, keys).await
+}
+
+async fn start_for(writers: Option<Writers>, servers: &[Server], keys: &str) -> Cluster {
     let programs = Programs {
         servers: (1..)
             .zip(servers)
@@ -62,6 +75,7 @@ async fn start_with(servers: &[Server], keys: &str) -> Cluster {
         synapsed: cluster::daemon(),
         schema_changes: None,
         endpoint: Some(keys.to_owned()),
+        writers,
     };
     let cluster = Cluster::start_with(servers, |_| programs).await;
     cluster.until_mode("replicate").await;

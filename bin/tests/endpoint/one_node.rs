@@ -121,29 +121,11 @@ async fn no_large_object_is_written_and_old_ones_can_be_converted() {
     client
         .value("ALTER TABLE doc ALTER body TYPE bytea USING lo_get(body)")
         .await;
+    has(&cluster.ctl("n1", &["writer", "move"]).await, "has large objects");
+    let unlink = "SELECT lo_unlink(oid) FROM pg_largeobject_metadata";
+    cluster.sql(writer, unlink).await;
     cluster.move_to(other).await;
     assert_eq!(client.value("SELECT encode(body, 'escape') FROM doc").await, "contract");
-}
-
-#[tokio::test]
-async fn no_row_of_an_unlogged_table_returns() {
-    let cluster = start(&[Server::Own; 2], "").await;
-    let [first, second] = &cluster.by_role().await;
-    let mut client = cluster.client("n1").await;
-    client.value("CREATE UNLOGGED TABLE session (token text PRIMARY KEY); CREATE UNLOGGED TABLE cart (token text REFERENCES session)").await;
-    for (in_the_way, goes_on) in [
-        ("SELECT", true),
-        ("TABLE session", true),
-        ("INSERT INTO session VALUES ('late')", false),
-    ] {
-        client.value("INSERT INTO session VALUES ('revoked')").await;
-        cluster.move_to(second).await;
-        let direct = cluster.session(first).await;
-        direct.batch_execute(&format!("BEGIN; {in_the_way}")).await.unwrap();
-        cluster.move_to(first).await;
-        assert_eq!(direct.batch_execute("COMMIT").await.is_ok(), goes_on);
-        assert_eq!(client.value("SELECT count(*) FROM session").await, "0", "{in_the_way}");
-    }
 }
 
 #[tokio::test]
@@ -197,24 +179,6 @@ async fn a_switchover_waits_for_a_migration() {
 }
 
 #[tokio::test]
-async fn a_bulk_load_learns_that_its_unlogged_table_was_emptied() {
-    let cluster = start(&[Server::Own; 2], "").await;
-    let [_, second] = &cluster.by_role().await;
-    let mut client = cluster.client("n1").await;
-    client
-        .value("INSERT INTO t VALUES (1); CREATE UNLOGGED TABLE copy AS TABLE t")
-        .await;
-    has(&client.query("ALTER TABLE t SET UNLOGGED").await, "ALTER TABLE");
-    cluster.move_to(second).await;
-    for (table, way_out) in [("t", "TRUNCATE t"), ("copy", "SET synapse.accept_emptied = on")] {
-        let sql = format!("ALTER TABLE {table} SET LOGGED");
-        has(&client.query(&sql).await, "E55000");
-        client.value(way_out).await;
-        has(&client.query(&sql).await, "ALTER TABLE");
-    }
-}
-
-#[tokio::test]
 async fn a_new_writer_takes_no_duplicate_while_it_builds_a_unique_index() {
     const DUPLICATE: &str = "INSERT INTO t VALUES (2, 7)";
     let cluster = start(&[Server::Own; 2], "").await;
@@ -245,7 +209,7 @@ async fn a_new_writer_takes_no_duplicate_while_it_builds_a_unique_index() {
 #[tokio::test]
 async fn a_schema_change_under_an_old_snapshot_succeeds_as_on_one_server() {
     let cluster = start(&[Server::Own], "").await;
-    cluster.sql("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     for (port, database) in [(cluster.node("n1").postgres_port, "plain"), (cluster.port("n1"), "app")] {
         let connect = async || Raw::connect(port, &[("database", database)]).await;
         let mut client = connect().await;

@@ -15,10 +15,6 @@ impl Cluster {
         blocker
     }
 
-    async fn direct(&self, node: &str) -> Raw {
-        Raw::connect(self.node(node).postgres_port, &[]).await
-    }
-
     pub(crate) async fn until_problem(&self, node: &str, wanted: &str) {
         self.until(wanted, async || {
             self.status(node).await["problems"]

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use crate::cluster::{Cluster, Server, What};
 use crate::raw::Raw;
 use crate::void::KEYS;
-use crate::{THREE, has, start, start_with};
+use crate::{THREE, has, start, start_many, start_with};
 
 const SCHEMA: &str = "CREATE TABLE post (id bigserial PRIMARY KEY); CREATE TABLE note (post integer REFERENCES post);
     CREATE TABLE job (id int GENERATED ALWAYS AS IDENTITY); CREATE TABLE small (id smallserial PRIMARY KEY);
@@ -53,7 +53,7 @@ impl Cluster {
 #[tokio::test]
 async fn ids_are_those_of_one_server_over_moves_and_a_failover() {
     let mut cluster = start_with(&THREE, KEYS).await;
-    cluster.sql("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     cluster.by_role::<3>().await;
     cluster.move_to("n3").await;
     let plain = Raw::connect(cluster.node("n1").postgres_port, &[("database", "plain")]).await;
@@ -93,7 +93,7 @@ async fn ids_are_those_of_one_server_over_moves_and_a_failover() {
 #[tokio::test]
 async fn rows_of_the_servers_own_ports_never_meet_those_of_a_writer() {
     const FILL: &str = "INSERT INTO post SELECT FROM generate_series(1, 2000)";
-    let mut cluster = start_with(&THREE, KEYS).await;
+    let mut cluster = start_many(&THREE, KEYS).await;
     cluster
         .ddl("SET ROLE app; CREATE TABLE post (id serial PRIMARY KEY)")
         .await;
@@ -250,7 +250,7 @@ async fn a_late_migration_keeps_the_numbers_that_it_has_drawn() {
 #[tokio::test]
 async fn a_server_without_the_daemons_session_gives_each_port_its_own_numbers() {
     const SESSION: &str = "FROM pg_stat_activity WHERE application_name ~";
-    let mut cluster = start(&[Server::Own; 2], "").await;
+    let mut cluster = start_many(&[Server::Own; 2], "failover-after = '1m'").await;
     cluster.ddl(&format!("SET ROLE app; {SCHEMA}")).await;
     let [writer, other] = &cluster.by_role().await;
     cluster.until_sequences_follow(writer).await;
@@ -286,7 +286,7 @@ async fn a_server_without_the_daemons_session_gives_each_port_its_own_numbers() 
 #[tokio::test]
 async fn numbers_that_are_meant_to_come_again_do() {
     let cluster = start(&[Server::Own; 2], "").await;
-    cluster.sql("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let [_, other] = &cluster.by_role().await;
     let plain = Raw::connect(cluster.node("n1").postgres_port, &[("database", "plain")]).await;
     let mut both = Both([cluster.client("n1").await, plain]);
@@ -315,7 +315,7 @@ async fn numbers_that_are_meant_to_come_again_do() {
 
 #[tokio::test]
 async fn a_writer_skips_imported_numbers_and_leaves_keys_of_a_cycle_to_the_own_ports() {
-    let cluster = start(&[Server::Own; 2], "").await;
+    let cluster = start_many(&[Server::Own; 2], "failover-after = '1m'").await;
     let [writer, other] = &cluster.by_role().await;
     let mut client = cluster.client("n1").await;
     client
@@ -350,7 +350,7 @@ async fn a_writer_skips_imported_numbers_and_leaves_keys_of_a_cycle_to_the_own_p
 #[tokio::test]
 async fn numbers_that_a_client_of_the_writers_own_port_draws_itself_are_reserved_or_refused() {
     const FILL: &str = "INSERT INTO event SELECT nextval('stream') FROM generate_series(1, 5000)";
-    let mut cluster = start_with(&THREE, KEYS).await;
+    let mut cluster = start_many(&THREE, KEYS).await;
     let [writer, a, b] = &cluster.by_role().await;
     cluster
         .ddl(&format!(

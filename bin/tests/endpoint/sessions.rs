@@ -59,7 +59,10 @@ const STATE: &str = "SELECT ARRAY(TABLE doc ORDER BY 1), current_user, \
     ARRAY(SELECT current_setting(unnest('{work_mem,enable_sort,search_path,client_encoding}'::text[])))";
 
 async fn with_code(servers: &[Server], keys: &str) -> Cluster {
-    let cluster = start(servers, keys).await;
+    add_code(start(servers, keys).await).await
+}
+
+async fn add_code(cluster: Cluster) -> Cluster {
     cluster.sql_all(ROLES).await;
     cluster
         .client("n1")
@@ -333,7 +336,7 @@ async fn cancel(cluster: &Cluster, twin: &mut Twin) {
 
 #[tokio::test]
 async fn code_that_the_endpoint_has_not_seen_being_made_counts_from_its_commit() {
-    let cluster = with_code(&[Server::Own; 2], "pool-size = 1").await;
+    let cluster = add_code(crate::start_many(&[Server::Own; 2], "failover-after = '1m', pool-size = 1").await).await;
     let [writer, other] = &cluster.by_role().await;
     let forced = "ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY";
     let policy = format!("CREATE POLICY p ON t USING (set_config('app.tenant', 'a', false) = 'a'); {forced}");

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, What};
 use crate::raw::Raw;
-use crate::{THREE, has, start_with};
+use crate::{THREE, has, start_many, start_with};
 
 pub(crate) const KEYS: &str = "wait-timeout = '3m', failover-after = '6s'";
 const TABLES: [&str; 7] = ["t", "users", "notes", "stock", "merged", "log", "bulk"];
@@ -171,7 +171,7 @@ async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
 
 #[tokio::test]
 async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
-    let mut cluster = start_with(&THREE, KEYS).await;
+    let mut cluster = start_many(&THREE, KEYS).await;
     let schema = "SET ROLE app; CREATE TABLE orders (id bigserial PRIMARY KEY, code text UNIQUE);
         CREATE TABLE lines (id int PRIMARY KEY, of bigint REFERENCES orders, tag int REFERENCES t);
         CREATE TABLE remarks (tag int REFERENCES t)";
@@ -223,7 +223,7 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
 
 #[tokio::test]
 async fn a_void_commit_that_has_discarded_a_displaced_row_asks_for_a_resync() {
-    let mut cluster = start_with(&THREE, KEYS).await;
+    let mut cluster = start_many(&THREE, KEYS).await;
     cluster
         .ddl("SET ROLE app; CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE)")
         .await;

@@ -12,6 +12,7 @@ const SERVERS: [Server; 3] = [Server::Own, Server::Eighteen, Server::Own];
 pub(crate) async fn start(endpoint: Option<&str>, schema: &str) -> Cluster {
     let servers = (1..).zip(SERVERS).map(|(n, server)| (format!("n{n}"), server.bin()));
     let programs = Programs {
+        writers: Some(crate::cluster::Writers::Many),
         servers: servers.collect(),
         synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
         schema_changes: None,

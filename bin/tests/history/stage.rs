@@ -182,6 +182,7 @@ fn programs(settings: &Settings, dir: &Path) -> Programs {
         synapsed: faketime::faked_synapsed(dir),
         schema_changes: None,
         endpoint: Some(format!("quorum = '{}'{}", settings.quorum, regions::keys(settings))),
+        writers: None,
     }
 }
 

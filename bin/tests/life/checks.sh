@@ -15,7 +15,7 @@ soon says 'check      verify passed*check      restore passed' ctl 2 status
 
 # A row is lost behind the daemon's back.
 stop 2
-sql 2 'ALTER PUBLICATION synapse SET (publish = insert); DELETE FROM item WHERE id = 2; ALTER PUBLICATION synapse SET (publish = "insert, update, delete, truncate")'
+repair 2 'ALTER PUBLICATION synapse SET (publish = insert); DELETE FROM item WHERE id = 2; ALTER PUBLICATION synapse SET (publish = "insert, update, delete, truncate")'
 daemon 2
 soon is 1 metric 2 synapse_rows_differ
 says 'has found that the nodes differ in public.item' ctl 2 status

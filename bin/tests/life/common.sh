@@ -17,6 +17,8 @@ admin() { echo "host=$HOME port=$(port "$1") user=postgres dbname=${2:-app}"; }
 endpoint() { echo "host=127.0.0.1 port=$(port "$1" "${2:-3}") user=clerk password=secret dbname=app"; }
 ask() { psql "$1" --no-psqlrc --quiet --no-align --tuples-only --set=ON_ERROR_STOP=1 --command="$2"; }
 sql() { ask "$(admin "$1")" "$2"; }
+# A write that a node takes although it is not the writer.
+repair() { sql "$1" "SET synapse.ddl = 'alone'; $2"; }
 ctl() { synapsectl --config "n$1.toml" "${@:2}"; }
 says() { local said; said=$("${@:2}" 2>&1) || true; [[ $said == *$1* ]] || { echo "expected '$1' in: $said" >&2; return 1; }; }
 is() { local said; said=$("${@:2}"); [ "$said" = "$1" ] || { echo "expected '$1', not: $said" >&2; return 1; }; }

@@ -98,7 +98,7 @@ soon has_equal item
 # Two nodes write one row on their own ports. The feed cannot know which write has won, and says so.
 links() { local i j; for i in 1 2 3; do for j in 1 2 3; do [ $i = $j ] || ctl 1 link "$1" --from n$i --to n$j; done; done; }
 links hold
-for i in 1 2; do sql $i "SET synchronous_commit = local; UPDATE item SET name = 'n$i' WHERE id = 1"; done
+for i in 1 2; do repair $i "SET synchronous_commit = local; UPDATE item SET name = 'n$i' WHERE id = 1"; done
 links resume
 soon says 'copy*lost: writes of public.item on different nodes have conflicted' ctl 1 feed list
 

@@ -69,7 +69,7 @@ is_whole() {
   is 'Asia/Tokyo|5MB|70' ask "host=$HOME port=$(port "$1") user=clerk password=secret" "SELECT current_setting('timezone'), current_setting('work_mem'), sum FROM doubled"
   is 'shop|f|crate metre|-1' sql "$1" "SELECT datdba::regrole, has_database_privilege('public', 'app', 'CONNECT'), (SELECT string_agg(name, ' ' ORDER BY name) FROM units),
     (SELECT min(cents) FROM price) FROM pg_database WHERE datname = 'app'"
-  says 'violates check constraint' sql "$1" 'INSERT INTO price (cents) VALUES (-1)'
+  says 'violates check constraint' repair "$1" 'INSERT INTO price (cents) VALUES (-1)'
   says 'has not been populated' sql "$1" 'TABLE later'
 }
 all_are_equal() { ctl "$1" wait && ctl "$1" verify && ctl "$1" schema diff; }

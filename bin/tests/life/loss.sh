@@ -6,7 +6,7 @@ ctl 1 schema apply migrations --dsn "$(admin 1)"
 sql 1 'CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE)'
 ctl 1 wait
 for i in 1 2; do ctl 1 link hold --from n3 --to n$i; ctl 1 link hold --from n$i --to n3; done
-for i in 1 3; do sql $i "INSERT INTO seat VALUES ($i, 7)"; done
+for i in 1 3; do repair $i "INSERT INTO seat VALUES ($i, 7)"; done
 for i in 1 2; do ctl 1 link resume --from n3 --to n$i; ctl 1 link resume --from n$i --to n3; done
 soon is 1 sql 2 'SELECT count(*) FROM synapse.displaced'
 soon ctl 1 writer move --to n2

@@ -134,7 +134,11 @@ fn a_type_keeps_its_oid_for_five_drivers_through_a_join_a_failover_and_a_move() 
 
 #[test]
 fn a_node_whose_types_have_other_oids_is_named_until_it_is_replaced() {
-    tell(9200, &[PATIENT, include_str!("types.sh"), include_str!("oids.sh")]);
+    let many = "OPTIONS+=(--set cluster.writers=many)\n";
+    tell(
+        9200,
+        &[PATIENT, many, include_str!("types.sh"), include_str!("oids.sh")],
+    );
 }
 
 #[test]

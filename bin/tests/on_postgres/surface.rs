@@ -53,6 +53,7 @@ async fn no_released_route_code_metric_or_sql_object_goes_or_changes() {
         synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
         schema_changes: None,
         endpoint: Some(String::new()),
+        writers: Some(synapse_engine_sandbox::Writers::Many),
     };
     let mut cluster = Cluster::start_with(&[Server::Own; 2], |_| programs).await;
     cluster.until_mode("replicate").await;

@@ -32,7 +32,7 @@ class Servers:
         if self.control:
             return
         if not record.exists():
-            self.run("sandbox", "up", "--dir", str(self.place), "--cells", "3", "--nodes", "1", "--pg-bin", str(self.server_bin),
+            self.run("sandbox", "up", "--trust", "--dir", str(self.place), "--cells", "3", "--nodes", "1", "--pg-bin", str(self.server_bin),
                      "--base-port", str(port))
         if not spread.exists():
             for cell in ("b", "c"):

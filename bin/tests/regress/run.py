@@ -147,7 +147,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="regress", dir="/tmp") as scratch:
         Path(scratch).chmod(0o755)
         place = Path(scratch) / "c"
-        synapsectl("sandbox", "up", "--dir", place, "--nodes", "2", "--pg-bin", SERVER, "--base-port", f"{int(MAJOR) + 70}00")
+        synapsectl("sandbox", "up", "--trust", "--writers", "many", "--dir", place, "--nodes", "2", "--pg-bin", SERVER, "--base-port", f"{int(MAJOR) + 70}00")
         try:
             run = Run(json.loads((place / "sandbox.json").read_text())["nodes"])
             for path in sources():

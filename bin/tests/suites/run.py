@@ -38,7 +38,7 @@ def fetched(suite, home):
 def cluster(synapsectl, work, mode, reports):
     sandbox = work / "cluster"
     pool = "session" if mode == "direct" else mode
-    call(synapsectl, "sandbox", "up", "--dir", sandbox, "--nodes", 1, "--base-port", DIRECT_PORT, "--database", DATABASE,
+    call(synapsectl, "sandbox", "up", "--trust", "--dir", sandbox, "--nodes", 1, "--base-port", DIRECT_PORT, "--database", DATABASE,
          "--pg-bin", SERVER, "--endpoint", f'pool = "{pool}", pool-size = 60, failover-after = "1m"')
     try:
         yield

@@ -71,7 +71,7 @@ def main(synapsectl: str, names: list[str]) -> None:
 
     # Only this server has pgvector.
     servers = (Path(__file__).parents[3] / ".servers/vector/bin").resolve()
-    sandbox("up", "--base-port", SERVER_PORT, "--pg-bin", servers, "--endpoint", 'failover-after = "5s"')
+    sandbox("up", "--trust", "--base-port", SERVER_PORT, "--pg-bin", servers, "--endpoint", 'failover-after = "5s"')
     try:
         move("n2")
         sql(ENDPOINT_PORT, "postgres", "app", "CREATE USER owner CREATEROLE; ALTER DATABASE app OWNER TO owner; CREATE EXTENSION vector")

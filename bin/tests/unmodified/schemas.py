@@ -38,7 +38,7 @@ def passes(synapsectl: str, name: str, folder: Path) -> bool:
     # One transaction is much faster.
     script = "\n".join(line for line in lines if line.strip().lower() not in ("begin;", "commit;"))
     cluster = Cluster(synapsectl, folder / "cells")
-    cluster.sandbox("up", "--base-port", BASE_PORT, "--cells", 2, "--nodes", 1, "--pg-bin", cluster.servers)
+    cluster.sandbox("up", "--trust", "--base-port", BASE_PORT, "--cells", 2, "--nodes", 1, "--pg-bin", cluster.servers)
     try:
         cluster.sql(f"CREATE ROLE synapse_trusted; CREATE USER {name} IN ROLE synapse_trusted; CREATE SCHEMA AUTHORIZATION {name}")
         cluster.sql(f"BEGIN;\n{script}\n;COMMIT", role=name)

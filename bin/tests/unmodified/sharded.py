@@ -153,7 +153,7 @@ def passes(synapsectl: str, names: list[str]) -> bool:
     fetch(home)
     shutil.rmtree(home / "run", ignore_errors=True)
     cluster = Cluster(synapsectl, home / "cells")
-    cluster.sandbox("up", "--base-port", BASE_PORT, "--cells", 2, "--pg-bin", cluster.servers, "--endpoint", 'failover-after = "10s"')
+    cluster.sandbox("up", "--trust", "--base-port", BASE_PORT, "--cells", 2, "--pg-bin", cluster.servers, "--endpoint", 'failover-after = "10s"')
     try:
         cluster.sql("CREATE USER owner; CREATE ROLE synapse_trusted; ALTER DATABASE app OWNER TO owner")
         roles = [(f"{name}_{database}", database) for name in names for database in ("app", "plain")]

@@ -1,4 +1,4 @@
-//! The release that has cells. Its own programs make all that the new ones have to open: placement, stored parts,
+//! The releases that have cells. Their own programs make all that the new ones have to open: placement, stored parts,
 //! restore points, tokens, the audit log and the schema `synapse`.
 
 use std::io::Cursor;
@@ -15,7 +15,8 @@ use crate::cluster::{Cluster, Server};
 use crate::load::{self, Load};
 use crate::release::{Release, UPGRADED, choose};
 
-const RELEASE: Release = Release::new("14336823", "0.2.0");
+const FIRST: Release = Release::new("14336823", "0.2.0");
+const LAST: Release = Release::new("e65a94c1", "0.3.0");
 /// Each cell has nodes of both versions for most of the test.
 const ORDER: [&str; 6] = ["b1", "n1", "n2", "b2", "b3", "n3"];
 const ARCHIVERS: [&str; 2] = ["n2", "b1"];
@@ -107,24 +108,24 @@ impl Cluster {
         self.until_value(node, &arrived, customers).await;
     }
 
-    async fn archive(&mut self, node: &str) {
+    async fn archive(&mut self, release: Release, node: &str) {
         self.add_store(node).await;
         let (dsn, config) = (&self.node(node).dsn, self.node(node).config.to_str().unwrap());
         let prepare = ["prepare", "--admin-dsn", dsn, "--config", config];
-        run(&RELEASE.program("synapsed"), &prepare).await.unwrap();
-        self.command(&RELEASE.program("synapsectl"), node, "backup take").await;
+        run(&release.program("synapsed"), &prepare).await.unwrap();
+        self.command(&release.program("synapsectl"), node, "backup take").await;
     }
 }
 
 /// Two cells of three nodes with sharded tables, a reference table and an archive each.
-async fn two_cells() -> Cluster {
+async fn two_cells(release: Release) -> Cluster {
     let keys = "wait-timeout = '3m', failover-after = '1m'";
     let (mut cluster, synapsectl) = (
-        RELEASE.start(Some(keys.to_owned())).await,
-        RELEASE.program("synapsectl"),
+        release.start(Some(keys.to_owned())).await,
+        release.program("synapsectl"),
     );
     for (node, server) in [("b1", Server::Eighteen), ("b2", Server::Own), ("b3", Server::Own)] {
-        choose(cluster.dir(), node, &RELEASE.program("synapsed"));
+        choose(cluster.dir(), node, &release.program("synapsed"));
         let (cell, server) = ("b".parse().unwrap(), PgBin::All(server.bin()));
         cluster
             .sandbox_mut()
@@ -134,7 +135,7 @@ async fn two_cells() -> Cluster {
     }
     cluster.until_mode("replicate").await;
     for node in ARCHIVERS {
-        cluster.archive(node).await;
+        cluster.archive(release, node).await;
     }
     cluster
         .command(&synapsectl, "n1", "cell add b --capacity 0 --confirm")
@@ -147,50 +148,75 @@ async fn two_cells() -> Cluster {
     cluster
 }
 
-#[tokio::test]
-async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_stored() {
-    let (mut cluster, mut orders) = (two_cells().await, 0);
-    let (old, new) = (RELEASE.program("synapsectl"), upgraded("synapsectl"));
+/// Has the released programs store one thing of each kind. Returns the number of orders, and an application that writes.
+async fn fill(cluster: &Cluster, release: Release) -> (i64, Load) {
+    let (old, mut orders) = (release.program("synapsectl"), 0);
     cluster.order("n1", &mut orders).await;
+    cluster.command(&old, "n1", "shard move 0-127 --to b --confirm").await;
+    // Every other statement commits in both cells.
+    let load = Load::start(cluster, |id| format!("({id}), (-{id})"));
+    load.goes_on(cluster).await;
+    cluster.command(&old, "n1", "backup point released").await;
+    cluster.command(&old, "n1", "token create dashboard --scope read").await;
+    (orders, load)
+}
+
+#[tokio::test]
+async fn two_cells_of_14336823_keep_what_they_have_stored() {
+    let mut cluster = two_cells(FIRST).await;
     // This node's OIDs run ahead of all others.
     let skip = "SELECT pg_nextoid('pg_type', 'oid', 'pg_type_oid_index') FROM generate_series(1, 9000)";
     cluster.sql("b2", skip).await;
     cluster.through("n1", "CREATE TYPE older AS ENUM ('a')").await;
-    cluster.command(&old, "n1", "shard move 0-127 --to b --confirm").await;
-    // Every other statement commits in both cells.
-    let load = Load::start(&cluster, |id| format!("({id}), (-{id})"));
-    load.goes_on(&cluster).await;
-    cluster.command(&old, "n1", "backup point released").await;
-    cluster.command(&old, "n1", "token create dashboard --scope read").await;
-
-    for (at, node) in ORDER.into_iter().enumerate() {
-        cluster.settle().await;
-        let stored = cluster.value(node, IDS).await;
-        RELEASE
-            .upgrade(&mut cluster, node, async |cluster: &Cluster| {
-                load.goes_on(cluster).await
-            })
-            .await;
-        assert_eq!(cluster.value(node, IDS).await, stored, "{node}");
+    let (orders, load) = fill(&cluster, FIRST).await;
+    let paid = load.stop().await;
+    FIRST.upgrade_all(&mut cluster).await;
+    for node in ORDER {
         // No schema change has come since.
         let of_key = "SELECT count(*) FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_key_')";
         let is_checked = async || (cluster.number(node, of_key).await > 0).then_some(());
         cluster.until("a unique key gets its triggers", is_checked).await;
+    }
+    all_is_kept(&cluster, orders, async || paid).await;
+    only_older_types_differ(&cluster).await;
+}
+
+#[tokio::test]
+async fn two_cells_of_e65a94c1_are_upgraded_under_load_and_keep_what_they_have_stored() {
+    let mut cluster = two_cells(LAST).await;
+    let (mut orders, load) = fill(&cluster, LAST).await;
+    for (at, node) in ORDER.into_iter().enumerate() {
+        cluster.settle().await;
+        let stored = cluster.value(node, IDS).await;
+        let goes_on = async |cluster: &Cluster| load.goes_on(cluster).await;
+        LAST.upgrade(&mut cluster, node, goes_on).await;
+        assert_eq!(cluster.value(node, IDS).await, stored, "{node}");
         for through in [node, ORDER[(at + 1) % ORDER.len()]] {
             cluster.order(through, &mut orders).await;
-            assert!(cluster.copy_visits(through).await <= 2, "{through}");
+            assert_eq!(cluster.copy_visits(through).await, 1, "{through}");
         }
         cluster
             .through(node, &format!("ALTER TABLE orders ADD {node} int DEFAULT 1"))
             .await;
         if node == "b2" {
+            let old = LAST.program("synapsectl");
             cluster.move_customers(&old, "1,2,3", "b", "b3").await;
         }
     }
+    all_is_kept(&cluster, orders, async || load.stop().await).await;
+    // It has had one writer.
+    cluster.sandbox().record().write_on_first_nodes().await.unwrap();
+    let refused = cluster.try_sql("n2", "DELETE FROM kinds").await.unwrap_err();
+    assert!(refused.to_string().contains("not the writer"), "{refused}");
+}
+
+/// `paid` ends the application, and returns how many of its statements were acknowledged.
+async fn all_is_kept(cluster: &Cluster, mut orders: i64, paid: impl AsyncFnOnce() -> i64) {
+    let new = upgraded("synapsectl");
     cluster.move_customers(&new, "1,2,3", "main", "n3").await;
     cluster.order("b1", &mut orders).await;
     assert_eq!(cluster.copy_visits("b1").await, 1);
-    let paid = format!("{} 0", 2 * load.stop().await);
+    let paid = format!("{} 0", 2 * paid().await);
     let sums = cluster
         .through("n1", "SELECT concat_ws(' ', count(*), sum(id)) FROM paid")
         .await;
@@ -200,8 +226,7 @@ async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_s
         cluster.command(&new, node, "verify").await;
     }
     cluster.command(&new, "n1", "cell verify").await;
-    what_the_release_has_stored_opens(&cluster).await;
-    only_older_types_differ(&cluster).await;
+    what_the_release_has_stored_opens(cluster).await;
 }
 
 async fn only_older_types_differ(cluster: &Cluster) {

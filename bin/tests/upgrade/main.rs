@@ -1,4 +1,5 @@
-//! Clusters of the released versions. Their nodes are upgraded one after the other while all of them are written to.
+//! Clusters of the released versions. Those of the last release are upgraded node by node under load. Older ones are
+//! stopped, upgraded and started, and keep all that they have stored.
 //! `make upgrade` builds the programs of each release, and runs the test with that commit in its name.
 #![cfg(test)]
 

@@ -1,4 +1,4 @@
-//! The two releases that know one cell.
+//! Clusters of one cell.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +11,7 @@ use crate::release::{Release, SERVERS, UPGRADED, choose};
 
 const FIRST: Release = Release::new("f56b5d0", "0.1.0");
 const SECOND: Release = Release::new("2613dd2", "0.1.0");
+const LAST: Release = Release::new("e65a94c1", "0.3.0");
 const TABLES: &str = "CREATE TABLE t (id serial PRIMARY KEY, by text, n int NOT NULL DEFAULT 0); \
      CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE); CREATE TABLE gone (id int PRIMARY KEY, a text)";
 
@@ -47,39 +48,43 @@ async fn upgrade(from: Release, cluster: &mut Cluster, node: &str, rows: &mut i6
 }
 
 #[tokio::test]
-async fn a_cluster_of_2613dd2_is_upgraded_under_load_and_then_gets_a_second_cell() {
-    let mut cluster = SECOND.start(Some(String::new())).await;
+async fn many_writers_of_e65a94c1_are_upgraded_node_by_node_and_stay_many() {
+    let (mut cluster, mut rows) = (LAST.start(None).await, 0);
     cluster.until_mode("replicate").await;
-    cluster.ddl(&format!("{TABLES}; {}", load::TABLE)).await;
-    let (mut rows, load) = (0, Load::start(&cluster, |id| format!("({id})")));
-    write(&cluster, &mut rows).await;
-    let mut versions = [SECOND.version; SERVERS.len()];
+    cluster.ddl(TABLES).await;
+    let mut versions = [LAST.version; SERVERS.len()];
     for (at, node) in cluster.names().iter().enumerate() {
-        if at > 0 {
-            let refused = cluster.synapsectl("n1", &SHARD);
-            let said = String::from_utf8_lossy(&refused.stderr);
-            assert!(
-                said.contains(&format!("{node} cannot have sharded tables")),
-                "{refused:?}"
-            );
-        }
-        upgrade(SECOND, &mut cluster, node, &mut rows).await;
+        upgrade(LAST, &mut cluster, node, &mut rows).await;
         versions[at] = env!("CARGO_PKG_VERSION");
         assert_eq!(planned_versions(&cluster).await, versions);
         for from in cluster.names() {
             let change = format!("ALTER TABLE gone ADD {node}_{from} int DEFAULT 1");
             cluster.sql(&from, &change).await;
-            let client = load::connect(&cluster.node(&from).endpoint_ports()[..1]).await.unwrap();
-            client
-                .batch_execute("INSERT INTO t (by) VALUES ('endpoint')")
-                .await
-                .unwrap();
-            rows += 1;
         }
         write(&cluster, &mut rows).await;
-        load.goes_on(&cluster).await;
     }
-    // The last upgrade lets the sequences follow the writer, above all that was drawn before.
+    // Its file says nothing of writers, like those of the others.
+    choose(cluster.dir(), "n4", Path::new(UPGRADED));
+    let server = PgBin::All(Server::Own.bin());
+    cluster.sandbox_mut().add("n4", &server, &|_| {}).await.unwrap();
+    let columns = "SELECT string_agg(format('ALTER TABLE gone ADD %I int DEFAULT 1', attname), ';' ORDER BY attnum) \
+        FROM pg_attribute WHERE attrelid = 'gone'::regclass AND attnum > 2";
+    let columns = cluster.value("n1", columns).await.unwrap();
+    cluster.sql_alone("n4", &format!("{TABLES}; {columns}")).await;
+    cluster.until_ready().await;
+    write(&cluster, &mut rows).await;
+}
+
+#[tokio::test]
+async fn a_cluster_of_2613dd2_keeps_its_rows_and_then_gets_a_second_cell() {
+    let mut cluster = SECOND.start(Some(String::new())).await;
+    cluster.until_mode("replicate").await;
+    cluster.ddl(&format!("{TABLES}; {}", load::TABLE)).await;
+    let mut rows = 0;
+    write(&cluster, &mut rows).await;
+    SECOND.upgrade_all(&mut cluster).await;
+    let load = Load::start(&cluster, |id| format!("({id})"));
+    // The sequences follow the writer, above all that was drawn before.
     for node in cluster.names() {
         cluster
             .until_value(
@@ -104,7 +109,7 @@ async fn a_cluster_of_2613dd2_is_upgraded_under_load_and_then_gets_a_second_cell
     let sharded = cluster.synapsectl("n1", &SHARD);
     assert!(sharded.status.success(), "{sharded:?}");
     rows += 3;
-    write(&cluster, &mut rows).await;
+    cluster.equal(&["t", "u", "gone"]).await;
     let diff = cluster.synapsectl("n1", &["schema", "diff", "gone"]);
     assert!(diff.status.success(), "{diff:?}");
     add_a_cell(&mut cluster).await;
@@ -168,7 +173,7 @@ async fn planned_versions(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_cluster_of_f56b5d0_is_upgraded_node_by_node() {
+async fn a_cluster_of_f56b5d0_keeps_its_rows_and_its_many_writers() {
     let mut cluster = FIRST.start(None).await;
     let mut rows = 0;
     cluster.sql_all(TABLES).await;
@@ -182,14 +187,8 @@ async fn a_cluster_of_f56b5d0_is_upgraded_node_by_node() {
     cluster.sql("n2", "INSERT INTO u VALUES (2, 'same')").await;
     cluster.resume_all().await;
     cluster.equal(&["u"]).await;
-    for node in cluster.names() {
-        upgrade(FIRST, &mut cluster, &node, &mut rows).await;
-        write(&cluster, &mut rows).await;
-        // The metadata log begins once the last node knows it.
-        if node != "n3" {
-            assert!(!is_agreed(&cluster, &node).await, "{node}");
-        }
-    }
+    FIRST.upgrade_all(&mut cluster).await;
+    write(&cluster, &mut rows).await;
     for node in cluster.names() {
         let agreed = async || is_agreed(&cluster, &node).await.then_some(());
         cluster.until("the members are agreed", agreed).await;

@@ -40,6 +40,7 @@ impl Release {
             Programs {
                 schema_changes: None,
                 endpoint,
+                writers: None,
                 servers: bins.collect(),
                 synapsed: synapsed(dir),
             }
@@ -49,18 +50,37 @@ impl Release {
 
     /// Upgrades a node as the manual says. `meanwhile` runs while its daemon is down.
     pub(crate) async fn upgrade(self, cluster: &mut Cluster, node: &str, meanwhile: impl AsyncFnOnce(&Cluster)) {
+        self.stop(cluster, node).await;
+        meanwhile(cluster).await;
+        start_upgraded(cluster, node).await;
+        cluster.until_ready().await;
+    }
+
+    /// Upgrades a cluster that is older than the last release, as the manual says.
+    pub(crate) async fn upgrade_all(self, cluster: &mut Cluster) {
+        for node in cluster.names() {
+            self.stop(cluster, &node).await;
+        }
+        for node in cluster.names() {
+            start_upgraded(cluster, &node).await;
+        }
+        cluster.until_ready().await;
+    }
+
+    async fn stop(self, cluster: &mut Cluster, node: &str) {
         assert_eq!(cluster.status(node).await["version"], self.version);
         cluster.stop(node, What::Engine).await;
-        choose(cluster.dir(), node, Path::new(UPGRADED));
-        meanwhile(cluster).await;
-        let (config, mut script) = (&cluster.node(node).config, Command::new(UPGRADED));
-        let script = script.arg("--config").arg(config).arg("--admin-script").output();
-        let script = String::from_utf8(script.unwrap().stdout).unwrap();
-        cluster.sql(node, &script).await;
-        cluster.start_again(node, What::Engine).await;
-        cluster.until_ready().await;
-        assert_eq!(cluster.status(node).await["version"], env!("CARGO_PKG_VERSION"));
     }
+}
+
+async fn start_upgraded(cluster: &mut Cluster, node: &str) {
+    choose(cluster.dir(), node, Path::new(UPGRADED));
+    let (config, mut script) = (&cluster.node(node).config, Command::new(UPGRADED));
+    let script = script.arg("--config").arg(config).arg("--admin-script").output();
+    let script = String::from_utf8(script.unwrap().stdout).unwrap();
+    cluster.sql(node, &script).await;
+    cluster.start_again(node, What::Engine).await;
+    assert_eq!(cluster.status(node).await["version"], env!("CARGO_PKG_VERSION"));
 }
 
 /// Makes a node run this program from its next start on.

@@ -6,6 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use rustix::fs::{Access, access};
+use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::writers::Writers;
 use synapse_engine_node::folder_of;
 use synapse_engine_transport::ClusterName;
 use toml::{Table, Value};
@@ -115,6 +117,16 @@ fn inherited(origin: &Origin) -> Table {
         return table;
     };
     let mut table = outline.sections.clone();
+    let writes = table
+        .get("endpoint")
+        .map(|it| match it.get("writes").and_then(Value::as_str) {
+            Some("nearest") => Writes::Nearest,
+            Some(_) | None => Writes::One,
+        });
+    match outline.writers.unwrap_or(Writers::implied_by(writes)) {
+        Writers::One => drop(table.entry("endpoint").or_insert_with(|| Table::new().into())),
+        Writers::Many => Setting::new("cluster", "writers", "many").put(&mut table),
+    }
     if let Some(endpoint) = table.get_mut("endpoint").and_then(Value::as_table_mut) {
         endpoint.retain(|key, _| !OWN.contains(&key));
     }

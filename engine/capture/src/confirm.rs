@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::clock;
+use synapse_engine_context::config::endpoint::Quorum;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::lock;
@@ -23,7 +24,7 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(10), Duration
 ///
 /// The server shows them in `pg_stat_replication`, like those of a standby: read, durable in the journal, and applied by all
 /// other nodes. `synapse.wait_for_peers()` waits for the last one, and so can a commit. On a node with `[endpoint]` the
-/// first and the last are what a quorum has.
+/// first and the last are what a quorum has, and with quorum commit the second does not pass the first.
 pub fn run(shared: Arc<Shared>, mut writer: StreamWriter, floor: Lsn) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         if shared.config.endpoint.is_some() {
@@ -56,6 +57,11 @@ async fn for_quorum(shared: &Shared, mut writer: StreamWriter, floor: Lsn) -> Re
     let stream = &shared.stream;
     let (mut confirmed, mut captured) = (stream.confirmed.subscribe(), stream.captured.subscribe());
     let (mut sent, mut quorum) = (stream.sent.subscribe(), stream.quorum.subscribe());
+    let has_quorum = shared
+        .config
+        .endpoint
+        .as_ref()
+        .is_some_and(|it| it.quorum != Quorum::Off);
     let mut is_due = true;
     loop {
         // This is read before the last transaction, so no transaction lies between the two unseen.
@@ -66,9 +72,14 @@ async fn for_quorum(shared: &Shared, mut writer: StreamWriter, floor: Lsn) -> Re
         // Commits that publish nothing wait too, and no peer ever hears of them.
         let reach = |held: Lsn| if held >= last { read } else { held };
         let (held, before) = (*quorum.borrow_and_update(), writer.last());
+        let (write, mut flush) = (reach(held.durable).max(before.write), *confirmed.borrow_and_update());
+        // `synchronous_commit = on` waits for this position, and must promise no less than `remote_write`.
+        if has_quorum {
+            flush = flush.min(write);
+        }
         let feedback = Feedback {
-            write: reach(held.durable).max(before.write),
-            flush: (*confirmed.borrow_and_update()).max(floor),
+            write,
+            flush: flush.max(floor),
             apply: reach(held.applied).max(before.apply),
         };
         if is_due || feedback != before {

@@ -19,6 +19,8 @@ use synapse_engine_transport::ClusterName;
 use synapse_engine_transport::cert::ValidFor;
 use synapse_wal_client::Dsn;
 
+use crate::writers::Writers;
+
 pub use archive::ArchiveSection;
 pub use checks::ChecksSection;
 pub use conflicts::ConflictsSection;
@@ -60,6 +62,9 @@ pub struct Config {
     /// The file as it was read.
     #[serde(skip)]
     pub file: Option<reload::File>,
+    /// The choice that the daemon runs with, from [`crate::writers::choose`].
+    #[serde(skip)]
+    pub writers: Writers,
 }
 
 /// `[node]`: this node.
@@ -101,6 +106,8 @@ pub struct ClusterSection {
     /// The link addresses of all peers, `host:port`.
     #[serde(default)]
     pub join: Vec<String>,
+    /// Who may write. Without it the node follows the cluster, and a new cluster has one writer.
+    pub writers: Option<Writers>,
     /// For how long the certificates are valid that this node issues: its own, and those of new nodes and endpoints.
     #[serde(default = "certificate_validity", deserialize_with = "parsed")]
     pub certificate_validity: ValidFor,
@@ -139,6 +146,8 @@ pub struct ApiSection {
 pub struct ReplicationSection {
     /// Tables that are not replicated: `schema.table`, where `*` stands for any run of characters.
     pub exclude: Vec<String>,
+    /// Settings of the server that do not follow the writer's.
+    pub local_settings: Vec<String>,
     /// How far a commit's time may lie ahead of the majority's clock. Transactions beyond that are held back.
     #[serde(deserialize_with = "duration")]
     pub max_clock_skew: Duration,
@@ -178,6 +187,7 @@ impl Default for ReplicationSection {
     fn default() -> Self {
         ReplicationSection {
             exclude: Vec::new(),
+            local_settings: Vec::new(),
             max_clock_skew: Duration::from_secs(5),
             journal_limit: Bytes(50 << 30),
             memory_limit: Bytes(256 << 20),
@@ -246,6 +256,16 @@ impl Config {
         Ok(Config { file, ..config })
     }
 
+    /// Who may write, if this file says so.
+    #[must_use]
+    pub fn asked_writers(&self) -> Option<Writers> {
+        let writes_here = self
+            .endpoint
+            .as_ref()
+            .is_some_and(|it| it.writes == endpoint::Writes::Nearest);
+        writes_here.then_some(Writers::Many).or(self.cluster.writers)
+    }
+
     /// Checks a configuration's text.
     ///
     /// # Errors
@@ -273,6 +293,13 @@ impl Config {
         }
         if config.cluster.authority_validity < config.cluster.certificate_validity {
             return Err("[cluster] authority-validity: expected at least certificate-validity".to_owned());
+        }
+        if config
+            .cluster
+            .writers
+            .is_some_and(|it| Some(it) != config.asked_writers())
+        {
+            return Err("[endpoint] writes = \"nearest\": expected [cluster] writers = \"many\"".to_owned());
         }
         config.conflicts.check()?;
         config

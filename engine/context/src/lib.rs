@@ -21,6 +21,7 @@ pub mod converted;
 
 pub mod config;
 pub mod state;
+pub mod writers;
 
 pub mod clock;
 pub mod endpoint_status;
@@ -45,6 +46,7 @@ pub mod peer;
 pub mod computing;
 pub mod damage;
 pub mod logs;
+pub mod only_here;
 pub mod outline;
 pub mod parts;
 pub mod provisional;

@@ -155,6 +155,8 @@ pub enum Request {
     SchemaHistory,
     /// Fails with the reason if the node cannot be the source of a resync. Versions before 0.3.0 do not know this request.
     CanGiveCopy,
+    /// What only that node's server has, as [`Answer::Problems`].
+    OnlyHere,
 }
 
 /// Some columns of a row as a write has found them, if the node still has these values.

@@ -6,6 +6,7 @@ use tokio_postgres::Client;
 use crate::computing::Computing;
 use crate::config::Config;
 use crate::error::Error;
+use crate::writers::Writers;
 
 /// The column of an ICU locale has two names, and PostgreSQL 14 has none.
 const DATABASE: &str = "SELECT json_build_object('name', datname, 'encoding', pg_encoding_to_char(encoding), 'collate', datcollate, \
@@ -28,6 +29,9 @@ pub struct Outline {
     pub database: Database,
     /// A part of its configuration.
     pub sections: toml::Table,
+    /// Who may write. Without it the section `endpoint` tells.
+    #[serde(default)]
+    pub writers: Option<Writers>,
     /// Whether the cluster has several cells. Only a node that joins is told of that, and of the next fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_cells: bool,
@@ -64,6 +68,7 @@ impl Outline {
             role: dsn.user().to_owned(),
             database: database.ok_or_else(|| Error::TryAgain("its database has another name now".to_owned()))?,
             sections: SECTIONS.into_iter().filter_map(section).collect(),
+            writers: Some(config.writers),
             has_cells: false,
             computing: None,
             low_oids: Vec::new(),

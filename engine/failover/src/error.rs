@@ -76,6 +76,11 @@ pub enum Error {
         waited: Duration,
         names: String,
     },
+    #[error(
+        "the writer stays, because it cannot copy its unlogged tables to {to}: {why}; hint: empty them or SET LOGGED, give a \
+         longer --timeout, or add --force to lose their rows"
+    )]
+    UnloggedStay { to: NodeId, why: String },
     #[error("{0} has the lease, and does not write yet")]
     NotWritingYet(NodeId),
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use humantime::format_duration;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_replication::Monotonic;
@@ -110,6 +111,7 @@ pub async fn hand_over(host: &impl Host, wanted: Move) -> Result<NodeId, Error> 
         let is_quiet = close(host, &fence, wanted).await?;
         bring_up(host, to).await?;
         host.memory().lock().handed_over = is_quiet.then_some(epoch);
+        give_unlogged(host, to, epoch, &fence, wanted).await?;
         lease::give(host, lease.as_ref(), to).await
     };
     if let Err(why) = given.await {
@@ -160,6 +162,22 @@ async fn close<H: Host>(host: &H, fence: &H::Fence, wanted: Move) -> Result<bool
         }
         return Ok(count == 0 && !left.is_committing);
     }
+}
+
+/// The law **a switchover keeps unlogged rows**. To them one that is forced past an obstacle is a crash.
+async fn give_unlogged<H: Host>(host: &H, to: Origin, epoch: u64, fence: &H::Fence, wanted: Move) -> Result<(), Error> {
+    let waited = wanted.patience.max(DISK_TIMEOUT);
+    let given = timeout(host, waited, host.give_unlogged(to, epoch, fence)).await;
+    let why = match given {
+        Some(Ok(())) => return Ok(()),
+        Some(Err(why)) => why.to_string(),
+        None => format!("that takes longer than {}", format_duration(waited)),
+    };
+    if !wanted.force {
+        return Err(Error::UnloggedStay { to: to.node, why });
+    }
+    tracing::warn!(to = %to.node, why, "the next writer begins with empty unlogged tables");
+    Ok(())
 }
 
 async fn until_unprepared(host: &impl Host, wanted: Move, deadline: Monotonic) -> Result<(), Error> {

@@ -124,7 +124,7 @@ pub trait Server {
     fn fitness(&self) -> Fitness;
     /// Whether the server has missed a few pings. It may be frozen.
     fn is_silent(&self) -> bool;
-    /// Why it has failed for a while to apply a transaction. It is a successor only if no other node can be.
+    /// Why it has failed for a while to apply a transaction or a setting. It is a successor only if no other node can be.
     fn lag(&self) -> Option<String>;
     /// A fence that no client knows yet.
     fn new_fence(&self) -> Self::Fence;
@@ -144,8 +144,11 @@ pub trait Server {
     fn take_over(&self, from: Vec<Origin>) -> impl Future<Output = ()>;
     /// Has the server's sequences go on above the stored reservation.
     fn take_sequences(&self, epoch: u64) -> impl Future<Output = Result<(), Error>>;
-    /// Discards what only this server has, and what is outdated since another node has been the writer: unlogged rows.
-    fn discard_outdated(&self) -> impl Future<Output = Result<(), Error>>;
+    /// Copies to a successor what only this server has: unlogged rows. The fence is closed and empty. It is shut before
+    /// the copy counts, because a write would outdate that.
+    fn give_unlogged(&self, to: Origin, epoch: u64, fence: &Self::Fence) -> impl Future<Output = Result<(), Error>>;
+    /// Discards unlogged rows, unless they are the copy from the writer of that epoch, who was the last.
+    fn discard_outdated(&self, last_epoch: u64) -> impl Future<Output = Result<(), Error>>;
 }
 
 /// The way of the writer's clients to its server.

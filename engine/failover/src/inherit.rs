@@ -43,8 +43,8 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
     }
     wanted.join(&host.holds());
     // Before the term begins: after a crash in between, the last writer would be this node.
-    if last_term.is_some_and(|last| last.writer.node != host.me().node) {
-        host.discard_outdated().await?;
+    if let Some(last) = last_term.filter(|last| last.writer.node != host.me().node) {
+        host.discard_outdated(last.epoch).await?;
     }
     // A member of the first release knows no terms.
     let has_terms = agreed.commands() >= Command::TERMS || last_term.is_some();

@@ -57,6 +57,10 @@ locks! {
         loan_answer = 11,
         // Held by the daemon's session while it waits for such requests.
         borrower = 12,
+        // Shared by a transaction that writes on the writer's own port. A switchover takes it exclusively (`one_writer.sql`).
+        own_write = 13,
+        // Held by the daemon while the server's own port takes writes.
+        takes_writes = 14,
     }
 
     // A transaction spells its request to the daemon in these classes (`ddl/turn.sql`).

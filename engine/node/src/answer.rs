@@ -48,6 +48,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Resume { to } => resume(shared, to).map(|()| Answer::Done)?,
         Request::MemberStatus => Answer::MemberStatus(join::member_status(shared)?),
         Request::CanGiveCopy => copies::require_source(daemon).map(|()| Answer::Done)?,
+        Request::OnlyHere => Answer::Problems(synapse_engine_context::only_here::only_here(shared).await?),
         Request::CopyTables => tables_to_copy(daemon).await?,
         Request::CopyOpen { joiner, members } => return copies::open(daemon, joiner, members, parts).await,
         Request::CopyTable { copy, table } => return copies::table(daemon, copy, &table, parts).await,

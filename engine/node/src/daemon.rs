@@ -1,6 +1,7 @@
 //! The parts of a running node, each with its own state.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_apply::applying::Applying;
@@ -56,6 +57,7 @@ pub(crate) struct Daemon {
     pub(crate) copies: Mutex<BTreeMap<u64, Arc<OpenCopy>>>,
     /// Held while a resync of this node begins. It is no source meanwhile, so two nodes cannot replace each other's rows.
     pub(crate) resync: tokio::sync::Mutex<()>,
+    restarts: AtomicBool,
 }
 
 impl Daemon {
@@ -102,6 +104,7 @@ impl Daemon {
             keys,
             copies: Mutex::default(),
             resync: tokio::sync::Mutex::default(),
+            restarts: AtomicBool::new(false),
             heard,
             shared,
         });
@@ -110,6 +113,16 @@ impl Daemon {
         daemon.membership.answered_by(&daemon);
         daemon.moves.archived_by(Arc::downgrade(&daemon) as _);
         daemon
+    }
+
+    /// Stops all parts, and has them started again.
+    pub(crate) fn restart(&self) {
+        self.restarts.store(true, Ordering::SeqCst);
+        self.shared.shutdown.cancel();
+    }
+
+    pub(crate) fn restarts(&self) -> bool {
+        self.restarts.load(Ordering::SeqCst)
     }
 
     /// Sends the clients of endpoints elsewhere, and then refuses all other writes.

@@ -13,8 +13,7 @@ const UNKNOWN_ROLES: &str =
 /// The server compares the names without regard to case.
 const STANDBYS: &str = r#"SELECT setting, EXISTS (
         SELECT FROM regexp_matches(setting, '"((?:[^"]|"")*)"|([^\s,()"]+)', 'g') AS name
-         WHERE lower(coalesce(replace(name[1], '""', '"'), name[2])) = lower($1)) AND {waits for all},
-       format('ALTER SYSTEM SET synchronous_standby_names = %L;', '"' || replace($1, '"', '""') || '"')
+         WHERE lower(coalesce(replace(name[1], '""', '"'), name[2])) = lower($1)) AND {waits for all}
   FROM current_setting('synchronous_standby_names') AS setting"#;
 
 /// Lists what the server lacks for this node's `[endpoint]`. Changes nothing.
@@ -30,8 +29,16 @@ pub async fn endpoint_findings(config: &Config) -> Result<Vec<Finding>, Error> {
         let name = config.postgres.dsn.application_name().unwrap_or(CAPTURE);
         let standbys = STANDBYS.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
         let row = client.query_one(&standbys, &[&name]).await?;
-        if !row.try_get::<_, bool>(1)? {
-            findings.push(no_quorum(name, row.try_get(0)?, row.try_get(2)?));
+        let now: &str = row.try_get(0)?;
+        // The daemon sets one that is empty. No statement is offered that would drop another standby.
+        if !now.is_empty() && !row.try_get::<_, bool>(1)? {
+            findings.push(Finding {
+                restart: RestartNeeded::Reload,
+                ..Finding::unmet(format!(
+                    "synchronous_standby_names is '{now}', and [endpoint] quorum needs it to name \"{name}\" and to wait for all its \
+                     names: this node cannot be the writer"
+                ))
+            });
         }
     }
     for row in client
@@ -44,20 +51,4 @@ pub async fn endpoint_findings(config: &Config) -> Result<Vec<Finding>, Error> {
         )));
     }
     Ok(findings)
-}
-
-/// No statement is offered that would drop another standby.
-fn no_quorum(name: &str, now: &str, set: &str) -> Finding {
-    let what = format!(
-        "synchronous_standby_names is '{now}', and [endpoint] quorum needs it to name \"{name}\" and to wait for all its names: \
-         this node cannot be the writer"
-    );
-    Finding {
-        // Otherwise the commits of direct connections would wait for the daemon.
-        fix: now
-            .is_empty()
-            .then(|| format!("ALTER SYSTEM SET synchronous_commit = local;\n{set}")),
-        restart: RestartNeeded::Reload,
-        ..Finding::unmet(what)
-    }
 }

@@ -15,6 +15,7 @@ mod members;
 mod metrics;
 pub(crate) mod monitoring;
 mod moves;
+mod only_here;
 mod page;
 mod policies;
 mod queries;

@@ -45,6 +45,7 @@ mod source;
 mod standalone;
 mod status;
 mod tokens;
+mod writers;
 
 pub use admin::{admin_script, run_admin_script};
 pub use archive::{ArchiveError, store_misfit};

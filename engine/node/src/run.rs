@@ -86,11 +86,10 @@ async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload:
         if !again || shutdown.is_cancelled() {
             return Ok(());
         }
-        tracing::warn!("restarting this node to copy its data from a peer");
     }
 }
 
-/// Runs a node until `stop`, or until an operator has it join again. Returns whether it has to join again.
+/// Runs a node until `stop`, or until it has to start again, as for a resync. Returns whether it has to.
 async fn run_once(
     mut config: Config,
     audit: &Audit,
@@ -102,7 +101,8 @@ async fn run_once(
     let keys = Arc::new(identity::load(&mut config)?);
     let data_dir = &config.node.data_dir;
     std::fs::create_dir_all(data_dir).map_err(Error::file("create", data_dir))?;
-    let state = State::load_or_begin(&config)?;
+    synapse_engine_context::writers::choose(&mut config)?;
+    let (data_dir, state) = (&config.node.data_dir, State::load_or_begin(&config)?);
     let limit = config.replication.journal_limit.0;
     let journal = open_journal(&data_dir.join("journal"), Options::with_limit(limit)).await?;
     for (origin, cut) in journal.cuts() {
@@ -146,7 +146,12 @@ async fn run_once(
     tasks.close();
     tasks.wait().await;
     tracing::info!("stopped");
-    ended.map(|()| matches!(shared.state().join, Join::Replacing { .. }))
+    ended?;
+    let is_resync = matches!(shared.state().join, Join::Replacing { .. });
+    if is_resync && !stop.is_cancelled() {
+        tracing::warn!("restarting this node to copy its data from a peer");
+    }
+    Ok(is_resync || daemon.restarts())
 }
 
 /// When the daemon is told to stop, its clients go first: a handover needs the links.
@@ -223,7 +228,7 @@ async fn live(
     ] {
         report_failure(tasks, failed, task);
     }
-    archive_and_check(daemon, tasks, failed);
+    beside_replication(daemon, tasks, failed);
     match synapse_engine_join::join(shared, membership).await {
         Err(Error::Stopping) => return Ok(()),
         joined => joined?,
@@ -255,11 +260,12 @@ async fn live(
     Ok(())
 }
 
-fn archive_and_check(daemon: &Arc<Daemon>, tasks: &TaskTracker, failed: &tokio::sync::mpsc::Sender<Error>) {
+fn beside_replication(daemon: &Arc<Daemon>, tasks: &TaskTracker, failed: &tokio::sync::mpsc::Sender<Error>) {
     for task in [
         tokio::spawn(archive::run(Arc::clone(daemon))),
         tokio::spawn(crate::nameplate::run(Arc::clone(daemon))),
         tokio::spawn(crate::checks::run(Arc::clone(daemon))),
+        tokio::spawn(crate::writers::run(Arc::clone(daemon))),
     ] {
         report_failure(tasks, failed, task);
     }

@@ -96,7 +96,7 @@ impl Sequences {
         }
         if !status.unguarded.is_empty() {
             return Some(format!(
-                "inserts into these tables may draw values of another node, until no transaction writes to them for a moment: {}",
+                "these tables lack the triggers that keep writes to the writer and ids to their node, until no transaction writes to them for a moment: {}",
                 status.unguarded.join(", ")
             ));
         }

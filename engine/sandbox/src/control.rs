@@ -13,6 +13,7 @@ use crate::role;
 use crate::sandbox::Sandbox;
 use crate::servers::PgBin;
 use crate::up::node_record;
+use crate::writers::Writers;
 
 /// Which of a node's two servers a command acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +104,13 @@ impl Sandbox {
         let server = pg_bin.server_for(name)?;
         self.owner.check_can_enter(&server.bin.join("postgres"))?;
         ports.check_free(name)?;
-        let record = node_record(&self.dir, name, ports, &server, &self.record.database)?;
+        let record = node_record(
+            &self.dir,
+            name,
+            ports,
+            &server,
+            (&self.record.database, self.record.login.as_ref()),
+        )?;
         self.record.nodes.push(NodeRecord { cell, ..record });
         let outcome = self.bring_in(name, narrate).await;
         if let Err(error) = outcome {
@@ -218,5 +225,20 @@ impl Sandbox {
         node.set_engine(engine);
         node.set_postgres(postgres);
         self.save()
+    }
+
+    /// Changes `[cluster] writers` on all nodes, and restarts their daemons in turn.
+    ///
+    /// # Errors
+    /// When a daemon does not become ready.
+    pub async fn set_writers(&mut self, writers: Writers, narrate: Narrator<'_>) -> Result<()> {
+        self.record.writers = Some(writers);
+        for name in Vec::from_iter(self.record.nodes.iter().map(|node| node.name.clone())) {
+            self.node(self.record.node(&name)?).configure()?;
+            self.stop(&name, What::Engine, narrate).await?;
+            self.start(&name, What::Engine, narrate).await?;
+            self.wait_for_engine(&name, Health::Ready).await?;
+        }
+        self.record.write_on_first_nodes().await
     }
 }

@@ -2,7 +2,8 @@
 //! nodes.
 //!
 //! All nodes run the same TPC-B-like load on the same few branches and tellers, so that writes of different nodes
-//! collide all the time. Then the load goes through one endpoint, and the writer is killed. Afterwards every node must hold the same rows.
+//! collide all the time. Then the cluster changes to one writer, which is the default. The load goes through one
+//! endpoint, and the writer is killed. Afterwards every node must hold the same rows.
 
 mod failover;
 mod load;
@@ -21,7 +22,7 @@ use crate::ports::first_free_base;
 use crate::record::Record;
 use crate::sandbox::Sandbox;
 use crate::servers::PgBin;
-use crate::{files, up};
+use crate::{Writers, files, up};
 
 pub use failover::Failover;
 pub use report::{NodeReport, Report};
@@ -76,6 +77,7 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
         pg_bin: options.pg_bin.clone(),
         synapsed: options.synapsed.clone(),
         demo: true,
+        writers: Some(Writers::Many),
         // A commit in doubt waits until the killed node is back.
         endpoint: Some("wait-timeout = '3m'".to_owned()),
         ..up::Options::new(options.dir.clone())
@@ -88,7 +90,7 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     verdict::wait(&options.synapsectl, &record, narrate).await?;
     let seconds = options.duration.as_secs().max(1);
     narrate(&format!(
-        "running pgbench on all {} nodes at once for {seconds} s",
+        "writers = \"many\": running pgbench on all {} nodes at once for {seconds} s",
         record.nodes.len()
     ));
     let loads = pgbench.run(&record, seconds, narrate).await?;
@@ -96,6 +98,11 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     verdict::wait(&options.synapsectl, &record, narrate).await?;
     // A node that is killed forgets its counts.
     let statuses = status::of_all(&record).await?;
+    narrate("writers = \"one\", the default: restarting the daemons in turn");
+    Sandbox::open(&options.dir)?.set_writers(Writers::One, &|_| {}).await?;
+    if let Some(peer) = record.nodes.get(1) {
+        narrate(&failover::refusal(&record, peer).await?);
+    }
     let failover = failover::run(options, &record, &pgbench, narrate).await?;
     let sharding = match options.shards {
         true => Some(shards::run(options, &record, &pgbench, narrate).await?),

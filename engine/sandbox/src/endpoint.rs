@@ -1,6 +1,7 @@
 //! `[endpoint]` of a sandbox's nodes.
 
 use crate::error::{Error, Result};
+use crate::login::Login;
 use crate::record::NodeRecord;
 
 /// What their servers need for quorum commit.
@@ -19,10 +20,10 @@ fn ports(postgres: u16) -> [u16; 2] {
 }
 
 /// The section of a node. `more` has further keys, as in an inline table of TOML.
-pub(crate) fn section(node: &NodeRecord, more: &str) -> Result<toml::Table> {
-    let [writer, reader] = node.endpoint_ports();
+pub(crate) fn section(node: &NodeRecord, login: Option<&Login>, more: &str) -> Result<toml::Table> {
+    let ([writer, reader], auth) = (node.endpoint_ports(), login.map_or("trust", |_| "scram"));
     let text = format!(
-        "listen = '127.0.0.1:{writer}'\nread-listen = '127.0.0.1:{reader}'\nauth = 'trust'\nquorum = 'durable'\nmore = {{{more}}}"
+        "listen = '127.0.0.1:{writer}'\nread-listen = '127.0.0.1:{reader}'\nauth = '{auth}'\nquorum = 'durable'\nmore = {{{more}}}"
     );
     let mut section: toml::Table = text.parse().map_err(|_| {
         Error::usage(format!(
@@ -37,7 +38,7 @@ pub(crate) fn section(node: &NodeRecord, more: &str) -> Result<toml::Table> {
 
 /// Fails if the section cannot be made, or one of its ports is taken.
 pub(crate) fn check(node: &NodeRecord, more: &str) -> Result<()> {
-    section(node, more)?;
+    section(node, None, more)?;
     check_free(node.postgres_port, &node.name)
 }
 

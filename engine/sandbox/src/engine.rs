@@ -14,6 +14,7 @@ use crate::error::{ENDED, Error, Result};
 use crate::http;
 use crate::owner::Owner;
 use crate::process::{self, ProcessId};
+use crate::writers::Writers;
 
 /// The longest time from the start to the wanted answer. A daemon that is far behind becomes ready before it has caught
 /// up.
@@ -171,6 +172,7 @@ pub(crate) struct ClusterSection<'a> {
     pub(crate) listen: &'a str,
     pub(crate) advertise: Option<String>,
     pub(crate) join: Vec<String>,
+    pub(crate) writers: Option<Writers>,
 }
 
 #[derive(Serialize)]

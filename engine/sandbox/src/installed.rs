@@ -21,9 +21,10 @@ pub(crate) enum Database {
 
 impl Node<'_> {
     /// Makes the data directory from the one that is kept for this server and this script. The first time, it makes and
-    /// keeps that one. It does nothing for a daemon that installs its objects itself, or that prints no script.
+    /// keeps that one. It does nothing for a daemon that installs its objects itself, or that prints no script, and
+    /// for a sandbox with a password.
     pub(crate) async fn copy_installed(&self, all: &Path) -> Result<Database> {
-        if self.record.role == role::SUPERUSER {
+        if self.record.role == role::SUPERUSER || self.sandbox.record.login.is_some() {
             return Ok(Database::Unknown);
         }
         let Ok(script) = self.engine().admin_script().await else {

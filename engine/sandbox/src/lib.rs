@@ -26,6 +26,7 @@ mod error;
 mod files;
 mod http;
 mod installed;
+mod login;
 mod node;
 mod owner;
 mod ports;
@@ -39,17 +40,20 @@ mod role;
 mod sandbox;
 mod servers;
 mod up;
+mod writers;
 
 pub use control::What;
 pub use error::{Error, Result};
+pub use login::Login;
 pub use ports::{BASE_PORT_DEFAULT, NODES_MAX, NodePorts, PortPlan, first_free_base};
 pub use proxy::{Proxy, Way, Wire};
-pub use query::{StatementResult, run_sql, run_sql_alone};
+pub use query::{StatementResult, run_sql, run_sql_alone, run_sql_on_writer};
 pub use record::{NodeRecord, Record};
 pub use regions::{Regions, delay};
 pub use sandbox::Sandbox;
 pub use servers::{PgBin, Server};
 pub use up::Options;
+pub use writers::Writers;
 
 /// Is called with one line for every step that takes time. The command line prints it to stderr.
 pub type Narrator<'a> = &'a (dyn Fn(&str) + Send + Sync);

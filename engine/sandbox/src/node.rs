@@ -45,7 +45,10 @@ impl<'a> Node<'a> {
     pub(crate) fn configure(&self) -> Result<()> {
         let (sandbox, node) = (&self.sandbox.record, self.record);
         let peers = sandbox.nodes.iter().filter(|peer| peer.name != node.name);
-        let endpoint = sandbox.endpoint.as_ref().map(|more| endpoint::section(node, more));
+        let endpoint = sandbox
+            .endpoint
+            .as_ref()
+            .map(|more| endpoint::section(node, sandbox.login.as_ref(), more));
         let configuration = Configuration {
             node: NodeSection {
                 name: &node.name,
@@ -66,6 +69,7 @@ impl<'a> Node<'a> {
                 listen: &node.link,
                 advertise: sandbox.advertised(node),
                 join: peers.map(|peer| sandbox.way(node, peer)).collect(),
+                writers: sandbox.writers,
             },
             api: ApiSection {
                 listen: node.api.trim_start_matches("http://"),
@@ -119,6 +123,7 @@ impl<'a> Node<'a> {
             socket_dir: self.sandbox.socket_dir(),
             port: self.record.postgres_port,
             log: &self.record.postgres_log,
+            login: self.sandbox.record.login.as_ref(),
             owner: &self.sandbox.owner,
         }
     }

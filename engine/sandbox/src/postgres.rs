@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use synapse_wal_retry::Schedule;
+use tokio_postgres::{Client, Config};
 
 use crate::error::{ENDED, Error, Result};
 use crate::files;
+use crate::login::{self, Login};
 use crate::owner::Owner;
 use crate::process::{self, ProcessId, wait_for_end, working_in};
-use crate::query::{connect, statement_error};
+use crate::query::{open, statement_error};
 use crate::servers::Server;
 
 /// The longest time from the start to the first connection. It includes crash recovery.
@@ -41,6 +43,8 @@ pub(crate) struct Postgres<'a> {
     pub(crate) port: u16,
     /// Where it logs.
     pub(crate) log: &'a Path,
+    /// The password that it asks for over TCP.
+    pub(crate) login: Option<&'a Login>,
     /// Who runs it.
     pub(crate) owner: &'a Owner,
 }
@@ -61,6 +65,10 @@ impl Postgres<'_> {
             let file = OpenOptions::new().append(true).open(&path);
             file.and_then(|mut file| writeln!(file, "\ninclude '{SETTINGS_FILE}'"))
                 .map_err(Error::io("write", &path))?;
+            if self.login.is_some() {
+                let rules = self.data_dir.join("pg_hba.conf");
+                self.owner.write(&rules, login::RULES.as_bytes(), 0o600)?;
+            }
         }
         let (path, text) = (
             self.data_dir.join(SETTINGS_FILE),
@@ -134,7 +142,7 @@ impl Postgres<'_> {
     pub(crate) async fn wait_ready(&self, process: ProcessId) -> Result<()> {
         let not_ready = |problem: &str| Error::not_ready("PostgreSQL", self.node, problem, self.log);
         let mut schedule = Schedule::every(RETRY_DELAY).within(READY_MAX);
-        while connect(self.port, "postgres", self.node).await.is_err() {
+        while self.connect().await.is_err() {
             if !process.is_alive() {
                 return Err(not_ready(ENDED));
             } else if !schedule.wait().await {
@@ -145,10 +153,24 @@ impl Postgres<'_> {
         Ok(())
     }
 
-    /// Creates the database if it does not exist.
+    /// A session over the socket, which needs no password.
+    async fn connect(&self) -> Result<Client> {
+        let mut config = Config::new();
+        config.host_path(&self.socket_dir).port(self.port).user("postgres");
+        open(config, "postgres", self.node).await
+    }
+
+    /// Sets the password and creates the database, unless that is done.
     pub(crate) async fn create_database(&self, database: &str) -> Result<()> {
-        let client = connect(self.port, "postgres", self.node).await?;
+        let client = self.connect().await?;
         let fail = |error| statement_error(self.node, error);
+        if let Some(Login { verifier, .. }) = self.login {
+            let set = format!(
+                "DO $do$ BEGIN IF EXISTS (SELECT FROM pg_authid WHERE rolname = 'postgres' AND rolpassword IS NULL) \
+                 THEN ALTER ROLE postgres PASSWORD '{verifier}'; END IF; END $do$"
+            );
+            client.batch_execute(&set).await.map_err(fail)?;
+        }
         let known = client
             .query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database])
             .await;

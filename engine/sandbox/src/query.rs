@@ -3,10 +3,11 @@
 use std::fmt;
 
 use serde::Serialize;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use crate::error::{Error, Result};
-use crate::record::NodeRecord;
+use crate::record::{NodeRecord, Record};
 
 /// What one statement returned. All values are in PostgreSQL's text form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -22,7 +23,24 @@ pub struct StatementResult {
 /// Runs one or more statements on a node, as one implicit transaction (PostgreSQL's simple query protocol).
 /// Fails with [`Error::Unreachable`] or with PostgreSQL's own message.
 pub async fn run_sql(node: &NodeRecord, database: &str, sql: &str) -> Result<Vec<StatementResult>> {
-    run(&connect(node.postgres_port, database, &node.name).await?, node, sql).await
+    run(&connect(node, database).await?, node, sql).await
+}
+
+/// As [`run_sql`], through the endpoint of the first node that answers.
+///
+/// # Errors
+/// As [`run_sql`].
+pub async fn run_sql_on_writer(record: &Record, sql: &str) -> Result<Vec<StatementResult>> {
+    let client = open(
+        parsed(&record.endpoint_dsn(), "the endpoint")?,
+        &record.database,
+        "the endpoint",
+    )
+    .await?;
+    let messages = client.simple_query(sql).await;
+    Ok(gather(
+        messages.map_err(|error| statement_error("the endpoint", error))?,
+    ))
 }
 
 /// As [`run_sql`], for statements that every node is given: schema changes stay on this one.
@@ -30,7 +48,7 @@ pub async fn run_sql(node: &NodeRecord, database: &str, sql: &str) -> Result<Vec
 /// # Errors
 /// As [`run_sql`].
 pub async fn run_sql_alone(node: &NodeRecord, database: &str, sql: &str) -> Result<Vec<StatementResult>> {
-    let client = connect(node.postgres_port, database, &node.name).await?;
+    let client = connect(node, database).await?;
     run(&client, node, "SET synapse.ddl = 'alone'").await?;
     run(&client, node, sql).await
 }
@@ -44,14 +62,17 @@ async fn run(client: &Client, node: &NodeRecord, sql: &str) -> Result<Vec<Statem
 }
 
 /// Opens a session with a node over TCP, as applications do.
-pub(crate) async fn connect(port: u16, database: &str, node: &str) -> Result<Client> {
-    let mut config = Config::new();
-    config
-        .host("127.0.0.1")
-        .port(port)
-        .user("postgres")
-        .dbname(database)
-        .application_name("synapsectl");
+pub(crate) async fn connect(node: &NodeRecord, database: &str) -> Result<Client> {
+    open(parsed(&node.dsn, &node.name)?, database, &node.name).await
+}
+
+fn parsed(dsn: &str, node: &str) -> Result<Config> {
+    dsn.parse().map_err(|error| statement_error(node, error))
+}
+
+pub(crate) async fn open(mut config: Config, database: &str, node: &str) -> Result<Client> {
+    let port = config.get_ports().first().copied().unwrap_or_default();
+    config.dbname(database).application_name("synapsectl");
     let (client, connection) = config.connect(NoTls).await.map_err(|source| Error::Unreachable {
         what: format!("PostgreSQL of {node} on 127.0.0.1:{port}"),
         source: Some(source),
@@ -65,7 +86,10 @@ pub(crate) fn statement_error(node: &str, error: tokio_postgres::Error) -> Error
     match error.as_db_error() {
         Some(db) => Error::Statement {
             node: node.to_owned(),
-            message: db.message().to_owned(),
+            message: match db.hint().filter(|_| db.code() == &SqlState::READ_ONLY_SQL_TRANSACTION) {
+                Some(hint) => format!("{}; hint: {hint}", db.message()),
+                None => db.message().to_owned(),
+            },
             sqlstate: db.code().code().to_owned(),
         },
         None => Error::Unreachable {

@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
 use crate::error::{Error, Result};
+use crate::login::Login;
 use crate::owner::Owner;
 use crate::process::ProcessId;
 use crate::regions::Regions;
 use crate::servers::Server;
+use crate::writers::Writers;
 
 /// The name of the file in the sandbox's directory.
 const FILE: &str = "sandbox.json";
@@ -34,6 +36,12 @@ pub struct Record {
     /// Further keys of `[endpoint]`, if the nodes have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
+    /// `[cluster] writers` of all nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writers: Option<Writers>,
+    /// Without it, nobody is asked for a password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<Login>,
     /// Where the nodes are.
     #[serde(default, skip_serializing_if = "Regions::is_empty")]
     pub regions: Regions,
@@ -111,11 +119,11 @@ impl Record {
         })
     }
 
-    /// Replaces the file by rename.
+    /// Replaces the file by rename. It has the password.
     pub(crate) fn save(&self, dir: &Path, owner: &Owner) -> Result<()> {
         let mut bytes = serde_json::to_vec_pretty(self).expect("a record has string keys only");
         bytes.push(b'\n');
-        owner.write(&dir.join(FILE), &bytes, 0o644)
+        owner.write(&dir.join(FILE), &bytes, 0o600)
     }
 
     /// The node of that name.
@@ -141,7 +149,12 @@ impl Record {
     pub fn endpoint_dsn(&self) -> String {
         let host = |node: &NodeRecord| format!("127.0.0.1:{}", node.endpoint_ports()[0]);
         let hosts = Vec::from_iter(self.nodes.iter().map(host)).join(",");
-        format!("postgresql://postgres@{hosts}/{}", self.database)
+        let password = self.login.as_ref().map(|login| format!(":{}", login.password));
+        format!(
+            "postgresql://postgres{}@{hosts}/{}",
+            password.unwrap_or_default(),
+            self.database
+        )
     }
 
     /// The nodes that have a running process.

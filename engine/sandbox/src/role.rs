@@ -26,7 +26,7 @@ END $$;";
 
 /// Makes the role, and runs the script that the daemon prints for the administrator. It can be repeated.
 pub(crate) async fn make(node: &NodeRecord, database: &str, admin_script: &str) -> Result<()> {
-    let client = connect(node.postgres_port, database, &node.name).await?;
+    let client = connect(node, database).await?;
     let fail = |error| statement_error(&node.name, error);
     if synapse_engine_setup::make_way_for_script(&client).await.map_err(fail)? {
         for sql in ["SET synapse.ddl = 'alone'", SQL, admin_script] {

@@ -13,6 +13,7 @@ use crate::certificates;
 use crate::engine::Health;
 use crate::error::{Error, Result};
 use crate::files;
+use crate::login::Login;
 use crate::owner::Owner;
 use crate::ports::{BASE_PORT_DEFAULT, NodePorts, PortPlan};
 use crate::record::{NodeRecord, Record};
@@ -20,6 +21,7 @@ use crate::regions::Regions;
 use crate::role;
 use crate::sandbox::{Lock, Sandbox};
 use crate::servers::{PgBin, Server};
+use crate::writers::Writers;
 
 /// The name of every sandbox's cluster.
 const CLUSTER: &str = "sandbox";
@@ -49,6 +51,10 @@ pub struct Options {
     pub schema_changes: Option<String>,
     /// Gives each node an endpoint with quorum commit, and with these further keys: `a = 1, b = 2`.
     pub endpoint: Option<String>,
+    /// `[cluster] writers` of all nodes; `None` leaves it out.
+    pub writers: Option<Writers>,
+    /// Whether every user of this machine may connect as any role, without a password.
+    pub trust: bool,
     /// Where the nodes are.
     pub regions: Regions,
     /// Whether the demo makes the sandbox.
@@ -60,7 +66,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Three nodes from port 7400 up, database `app`.
+    /// Three nodes with endpoints and a password, from port 7400 up, and the database `app`.
     #[must_use]
     pub fn new(dir: PathBuf) -> Options {
         Options {
@@ -72,7 +78,9 @@ impl Options {
             database: "app".to_owned(),
             synapsed: None,
             schema_changes: None,
-            endpoint: None,
+            endpoint: Some(String::new()),
+            writers: None,
+            trust: false,
             regions: Regions::default(),
             demo: false,
             initialized: None,
@@ -97,6 +105,7 @@ impl Sandbox {
         sandbox.install()?;
         let outcome = async {
             sandbox.bring_up(narrate).await?;
+            sandbox.record.write_on_first_nodes().await?;
             for nodes in later.chunk_by(|one, other| one.0 == other.0) {
                 for (cell, name) in nodes {
                     let server = PgBin::All(options.pg_bin.server_for(name)?.bin);
@@ -155,7 +164,8 @@ impl Sandbox {
     pub(crate) fn install(&self) -> Result<()> {
         certificates::make_authority(&self.ca_dir(), CLUSTER, &self.owner)?;
         let sockets = self.socket_dir();
-        self.owner.make_dir(&sockets, 0o755)?;
+        let mode = if self.record.login.is_some() { 0o700 } else { 0o755 };
+        self.owner.make_dir(&sockets, mode)?;
         let token = self.token_file();
         if !token.is_file() {
             let bytes: [u8; TOKEN_BYTES] = rand::random();
@@ -229,10 +239,12 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         crate::endpoint::check_free(ports.postgres, name)?;
         options.regions.check_ports(ports.postgres, name)?;
     }
+    let login = (!options.trust).then(Login::random);
     let node = |(index, name): (usize, &String)| {
         let server = options.pg_bin.server_for(name)?;
-        node_record(dir, name, plan.of(index)?, &server, &options.database)
+        node_record(dir, name, plan.of(index)?, &server, (&options.database, login.as_ref()))
     };
+    let nodes = names.iter().enumerate().map(node).collect::<Result<_>>()?;
     Ok(Record {
         cluster: CLUSTER.to_owned(),
         base_port: options.base_port,
@@ -243,7 +255,9 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         schema_changes: options.schema_changes.clone(),
         regions: options.regions.clone(),
         delay: None,
-        nodes: names.iter().enumerate().map(node).collect::<Result<_>>()?,
+        writers: options.writers,
+        login,
+        nodes,
     })
 }
 
@@ -288,7 +302,7 @@ pub(crate) fn node_record(
     name: &str,
     ports: NodePorts,
     server: &Server,
-    database: &str,
+    (database, login): (&str, Option<&Login>),
 ) -> Result<NodeRecord> {
     let parsed: std::result::Result<NodeId, _> = name.parse();
     parsed.map_err(|error| Error::usage(format!("{name:?} is not a node name: {error}")))?;
@@ -297,10 +311,13 @@ pub(crate) fn node_record(
             "{name:?} is not a node name: the sandbox has a file of that name"
         )));
     }
-    let node_dir = dir.join(name);
+    let (node_dir, port) = (dir.join(name), ports.postgres);
+    let password = login
+        .map(|login| format!(" password={}", login.password))
+        .unwrap_or_default();
     Ok(NodeRecord {
         name: name.to_owned(),
-        dsn: format!("host=127.0.0.1 port={} user=postgres dbname={database}", ports.postgres),
+        dsn: format!("host=127.0.0.1 port={port} user=postgres dbname={database}{password}"),
         postgres_port: ports.postgres,
         role: role::of(server.major()),
         cell: CellName::MAIN,

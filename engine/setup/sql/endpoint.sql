@@ -33,7 +33,7 @@ BEGIN
         PERFORM synapse.ask_to_commit();
     END IF;
     IF pg_current_xact_id_if_assigned() IS NULL
-       OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
+       OR current_setting('synchronous_commit') IN ('off', 'local') THEN
         RETURN false;
     ELSIF current_setting('synchronous_standby_names') <> '"synapsed capture"' THEN
         PERFORM synapse.require_all_standbys();

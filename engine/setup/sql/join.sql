@@ -15,8 +15,10 @@ DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.join_steps'); END $$;
 CREATE OR REPLACE FUNCTION synapse.all_roles() RETURNS text
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT jsonb_path_query_array(synapse.role_changes('{}', synapse.roles_now()),
-                                  '$[*] ? (@.role == null || !(@.role starts with "pg_"))')::text
+    -- Event triggers come with the schema, after their functions.
+    SELECT jsonb_path_query_array(
+               synapse.role_changes('{}', synapse.roles_now()),
+               '$[*] ? (@.kind != "event trigger" && (@.role == null || !(@.role starts with "pg_")))')::text
 $$;
 
 -- pg_dump shows the daemon's role no options of user mappings.

@@ -15,7 +15,7 @@ $$;
 -- * Only the daemon takes these keys exclusively. Such a session is ended at once.
 -- * The others are taken for a change of the schema, of roles or of a reference table. A reader of a preset that keeps
 --   others waiting with one is ended if p_before has it. So is any role that keeps a new writer from the lock
---   `writer`, which is_writer() takes for a moment.
+--   `writer` or `takes_writes`, which a look at them takes for a moment.
 --
 -- A prepared transaction has no process, and is only named.
 CREATE OR REPLACE FUNCTION synapse.end_intruders(p_before integer[])
@@ -29,7 +29,7 @@ AS $$ BEGIN RETURN QUERY
           FROM pg_locks
          WHERE locktype = 'advisory' AND objsubid = 2
            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (classid = {class cluster} AND objid BETWEEN {key ddl_listener} AND {key borrower}
+           AND (classid = {class cluster} AND objid BETWEEN {key ddl_listener} AND {key takes_writes}
                 OR classid BETWEEN {class wants_ddl_lock} AND {class shard}
                 OR (classid, objid) = ({lock provisional_commit}))),
     -- The daemon only tries `new_code` and `cached_catalog`, so it is not seen to wait.
@@ -48,7 +48,7 @@ AS $$ BEGIN RETURN QUERY
                     WHEN usesysid IS NULL OR wait_event = 'SyncRep'
                          OR has_function_privilege(usesysid, 'synapse.sweep(boolean)', 'EXECUTE')
                     THEN false
-                    WHEN is_the_daemons OR objid = {key writer} THEN true
+                    WHEN is_the_daemons OR objid IN ({key writer}, {key takes_writes}) THEN true
                     ELSE synapse.is_preset_reader(pg_get_userbyid(usesysid))
                          AND NOT (objid IN ({key broadcast}, {key decision})
                                   AND synapse.may_write_references(usesysid)) END

@@ -30,6 +30,13 @@ impl Pattern {
     pub fn matches(&self, schema: &str, table: &str) -> bool {
         self.schema.matches(schema) && self.table.matches(table)
     }
+
+    /// Its two sides as patterns of SQL's `LIKE`.
+    #[must_use]
+    pub fn for_like(&self) -> [String; 2] {
+        let literal = |piece: &String| piece.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
+        [&self.schema, &self.table].map(|side| Vec::from_iter(side.0.iter().map(literal)).join("%"))
+    }
 }
 
 /// Whether any pattern leaves the table out.

@@ -57,6 +57,12 @@ const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
 const COMMIT: &str = include_str!("../sql/commit.sql");
 /// A writer's turn ends with its term.
 const TERM: &str = include_str!("../sql/ddl/term.sql");
+/// What keeps writes to the writer.
+const ONE_WRITER: &str = include_str!("../sql/one_writer.sql");
+/// What lets the server's settings follow the writer's.
+const SETTINGS: &str = include_str!("../sql/settings.sql");
+/// What no peer has.
+const ONLY_HERE: &str = include_str!("../sql/only_here.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
@@ -173,7 +179,7 @@ const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
     synapse.await_ddl, synapse.has_wal_grown, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
-    synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
+    synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, synapse.only_here, \
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.refuse_misplaced, \
@@ -191,6 +197,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings, \
     synapse.all_oids, synapse.take_oids, synapse.is_importing, \
+    synapse.end_own_writes, synapse.cell_settings, synapse.file_settings, synapse.plan_setting, synapse.end_settings, \
     synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 
 /// All that only a superuser can create, but for the publication.
@@ -225,6 +232,8 @@ pub(crate) fn objects() -> String {
         &ddl,
         COMMIT,
         TERM,
+        ONE_WRITER,
+        SETTINGS,
         &SHARDS.join("\n"),
         GUARD,
         UNLOGGED,
@@ -238,6 +247,7 @@ pub(crate) fn objects() -> String {
         TABLES,
         POLICY,
         CLUSTER,
+        ONLY_HERE,
         &ENDPOINT.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS),
         DDL_TRIGGERS,
         SHARD_GRANTS,

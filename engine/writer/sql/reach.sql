@@ -2,7 +2,7 @@
 --   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate;
 --         using and with_check for a read and a store by a policy
 --   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
---         setting; known for nothing
+--         setting; unlogged; known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -113,6 +113,13 @@ writes (how, source, kind, target) AS (
     SELECT 'write', ev_class, 'write', refobjid
       FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
      WHERE r.oid >= 16384),
+-- The tables with unlogged rows, their own or those of children.
+unlogged (relation) AS (
+    WITH RECURSIVE up (relation) AS (
+        SELECT oid FROM pg_class
+         WHERE relpersistence = 'u' AND relkind = 'r' AND relnamespace <> 'synapse'::regnamespace
+        UNION SELECT inhparent FROM pg_inherits JOIN up ON inhrelid = relation)
+    TABLE up),
 leads (how, name, space, kind, what) AS (
     SELECT 'read', relname::text, relnamespace, 'known', '' COLLATE "C"
       FROM pg_class
@@ -130,6 +137,9 @@ leads (how, name, space, kind, what) AS (
     SELECT 'call', proname, pronamespace, 'immutable', ''
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+    UNION ALL SELECT 'read', relname, relnamespace, 'unlogged', '' FROM unlogged JOIN pg_class ON oid = relation
+    -- The empty name stands for the tables of dynamic SQL.
+    UNION ALL SELECT 'read', '', 0, 'unlogged', '' WHERE EXISTS (TABLE unlogged)
     UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)
     -- No trigger follows a rule that draws, or a default that computes the name of its sequence.
     UNION ALL

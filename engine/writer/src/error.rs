@@ -65,8 +65,18 @@ pub enum Error {
         "refused: {node} is still running `{summary}`; hint: run `synapsectl wait` first, raise --timeout, or use --force"
     )]
     BuildsIndex { node: NodeId, summary: String },
-    #[error("its database was set up by an older version")]
+    #[error(
+        "its database was set up by an older version, or for another data directory; hint: synapsed --admin-script"
+    )]
     OlderSchema,
+    #[error("refused without --force, because the next writer would lack something: {0}")]
+    WouldStayBehind(String),
+    #[error("the copy was overtaken by another, or by a failover")]
+    CopyOvertaken,
+    #[error("transactions were cut off")]
+    CutOff,
+    #[error("a trigger of {0} would fire for the copied rows")]
+    TriggerFires(String),
     #[error("some of its sequences are locked")]
     SequencesLocked,
 }

@@ -28,13 +28,15 @@ use crate::fence::WriteFence;
 use crate::health::{self, Health};
 use crate::local::Local;
 use crate::outcome::Vouchers;
+use crate::own_port::OwnPort;
 use crate::positions::Positions;
 use crate::prepared::Prepared;
 use crate::roles::Roles;
 use crate::roles::alike::Profiles;
 use crate::sequences::Sequences;
+use crate::unlogged::Unlogged;
 use crate::waits::LockWaits;
-use crate::{migration, roles, term, unlogged};
+use crate::{migration, roles, term};
 
 /// This node, as the protocol sees it. It owns the state that several tasks use. Each part has its own lock.
 #[derive(Debug)]
@@ -48,11 +50,14 @@ pub(crate) struct FailoverHost {
     pub(crate) announcements: Announcements,
     pub(crate) health: Health,
     pub(crate) exposed: Exposed,
+    pub(crate) own_port: OwnPort,
+    pub(crate) server_settings: crate::settings::Settings,
     pub(crate) vouchers: Vouchers,
     pub(crate) roles: Roles,
     pub(crate) profiles: Profiles,
     pub(crate) prepared: Prepared,
     pub(crate) sequences: Sequences,
+    pub(crate) unlogged: Unlogged,
     /// An endpoint has wanted a new connection to the server.
     pub(crate) login_wanted: Notify,
     /// The zero of the protocol's clock.
@@ -70,11 +75,14 @@ impl FailoverHost {
             announcements: Announcements::default(),
             health: Health::default(),
             exposed: Exposed::default(),
+            own_port: OwnPort::default(),
+            server_settings: crate::settings::Settings::default(),
             vouchers: Vouchers::default(),
             roles: Roles::default(),
             profiles: Profiles::default(),
             prepared: Prepared::default(),
             sequences: Sequences::new(&local),
+            unlogged: Unlogged::default(),
             login_wanted: Notify::new(),
             started: Instant::now(),
             local,
@@ -236,7 +244,8 @@ impl Server for FailoverHost {
     fn lag(&self) -> Option<String> {
         let (peers, now) = (self.local.shared.peers(), std::time::Instant::now());
         let why = peers.values().find_map(|peer| peer.trying.as_ref()?.too_long(now));
-        why.map(|why| format!("it {why}"))
+        let why = why.map(|why| format!("it {why}"));
+        why.or_else(|| self.server_settings.refused().pop())
     }
 
     fn is_silent(&self) -> bool {
@@ -268,10 +277,10 @@ impl Server for FailoverHost {
             applied: told.applied,
         };
         let shared = &self.local.shared;
-        shared
-            .stream
-            .quorum
-            .send_if_modified(|before| std::mem::replace(before, told) != told);
+        if !self.own_port.holds_commits_back() {
+            let quorum = &shared.stream.quorum;
+            quorum.send_if_modified(|before| std::mem::replace(before, told) != told);
+        }
         if let Some(Certain { epoch, until }) = certain {
             let until = until.min(*shared.logs.shippable.borrow());
             shared.hear_certain(shared.me, Certain { epoch, until });
@@ -294,9 +303,16 @@ impl Server for FailoverHost {
         taken.map_err(|error| failed(format_args!("it cannot take over the sequences: {error}")))
     }
 
-    async fn discard_outdated(&self) -> Result<(), Error> {
+    async fn give_unlogged(&self, to: Origin, epoch: u64, fence: &WriteFence) -> Result<(), Error> {
+        if let Err(error) = self.server_settings.follow(&self.local).await {
+            tracing::warn!(%error, "the next writer may lack the last second's changes of settings");
+        }
+        self.unlogged.give(self, to, epoch, &fence.gate).await.map_err(failed)
+    }
+
+    async fn discard_outdated(&self, last_epoch: u64) -> Result<(), Error> {
         migration::until_views_have_snapshots(&self.local).await;
-        let emptied = unlogged::empty(&self.local).await;
+        let emptied = self.unlogged.take_over(&self.local, last_epoch).await;
         emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }
 

@@ -10,12 +10,14 @@
 //! endpoints   <- endpoints: tunnels, reports, answers    uses catalog, cells, outcome, branches, waits
 //! host        <- the protocol; witness <- other nodes    uses term, sequences, roles, migration, prepared, unlogged
 //! quorum      -> capture's confirm                       health -> general gate
+//! own_port    the server's own port as one connection    settings: the server's follow the writer's
 //! gates, positions, local                                what all of these build on
 //! ```
 //!
 //! *The laws.* Those of the protocol. And: a commit counts as synchronous only if the server cannot release it without capture.
 //!
-//! *What it is not.* It decides nothing about a failover. It promotes nothing: every server is writable at all times.
+//! *What it is not.* It decides nothing about a failover. It promotes nothing: every server is a primary, and `own_port` decides
+//! whether it takes writes.
 //!
 //! *Where to start.* `writer`, then `host`. Each part owns its state, and is lent the `Local` or the `FailoverHost`.
 
@@ -37,6 +39,7 @@ mod local;
 mod messages;
 mod migration;
 mod outcome;
+mod own_port;
 mod peers;
 mod positions;
 mod prepared;
@@ -44,6 +47,7 @@ mod quorum;
 mod readings;
 mod roles;
 mod sequences;
+mod settings;
 mod status;
 mod tenure;
 mod term;

@@ -49,6 +49,22 @@ impl Local {
         self.shared.config.endpoint.is_some()
     }
 
+    pub(crate) fn has_peers(&self) -> bool {
+        self.shared.peers_expected() > 0
+    }
+
+    /// The parameter for a function that only the daemon may call. The database learns the key at its first use.
+    pub(crate) async fn key(&self, session: &Client) -> Result<&[u8], Error> {
+        let key = &self.shared.schema.key[..];
+        let parameters = [(&key as _, Type::BYTEA)];
+        let accepts = session.query_typed_one("SELECT synapse.accepts_key($1)", &parameters);
+        accepts
+            .await?
+            .try_get::<_, bool>(0)?
+            .then_some(key)
+            .ok_or(Error::OlderSchema)
+    }
+
     pub(crate) fn settings(&self) -> Settings {
         Settings {
             failover_after: self.config.failover_after,

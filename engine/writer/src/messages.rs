@@ -14,6 +14,7 @@ use synapse_shard_control::Appended;
 use synapse_wal_types::Lsn;
 
 use crate::Move;
+use crate::unlogged::Piece;
 
 /// Each names the type of its answer. An answer begins with the latest epoch that its sender knows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +53,8 @@ pub(crate) enum PeerRequest {
     LeaveSequences,
     /// `Option<Job>`: what it has yet to build or refresh, after a short wait for these transactions.
     Job(VersionVector),
+    /// `()`, once it is stored. The asker is the writer of this epoch, and copies its unlogged tables.
+    Unlogged { epoch: u64, copy: u64, piece: Piece },
 }
 
 impl synapse_engine_membership::Request for PeerRequest {

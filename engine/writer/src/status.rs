@@ -113,6 +113,9 @@ impl Writer {
                     .to_owned(),
             );
         }
+        problems.extend(host.own_port.problem());
+        let refused = host.server_settings.refused().into_iter();
+        problems.extend(refused.map(|why| format!("this node would compute otherwise as the writer: {why}")));
         problems.extend(shared.fates.borrow().rewinding.iter().map(|why| {
             format!("this node applies nothing, because its last commits as the writer may have to be undone: {why}")
         }));

@@ -58,6 +58,9 @@ impl FailoverHost {
                 PeerRequest::Drawn(known) => return self.respond(drawn::own_unless(local, known).await),
                 PeerRequest::LeaveSequences => return self.respond(drawn::leave_to_writers(local).await),
                 PeerRequest::Job(after) => return self.respond(migration::job(self, &after).await),
+                PeerRequest::Unlogged { epoch, copy, piece } => {
+                    return self.respond(self.unlogged.receive(local, epoch, copy, piece).await);
+                }
                 PeerRequest::Certain(writer) => return self.respond(Ok(term::certain(local, writer))),
                 PeerRequest::Applied(until, certain) => {
                     local.shared.hear_certain(from, certain);
@@ -101,12 +104,13 @@ impl FailoverHost {
 
     fn standing(&self, candidate: Candidate) -> NodeStatus {
         let gates = self.local.gates.all();
+        let connections: usize = gates.iter().map(|gate| *gate.connections().borrow()).sum();
         NodeStatus {
             writes: candidate.writes,
             unfit: candidate.unfit,
             misses_writer: candidate.misses_writer,
             priority: Appended(Some(candidate.priority)),
-            connections: gates.iter().map(|gate| *gate.connections().borrow()).sum(),
+            connections: connections.saturating_sub(self.own_port.connections()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pg_version: self.local.shared.server.version.lock().expect(UNPOISONED).clone(),
         }

@@ -105,6 +105,9 @@ impl Writer {
                 () = host.roles.follow_passwords(host), if serves => {}
                 () = host.profiles.compare(host), if serves => {}
                 () = local.import.watch(local), if serves => {}
+                () = host.own_port.run(host) => {}
+                () = host.unlogged.run(host), if serves => {}
+                () = host.server_settings.run(local), if serves => {}
                 () = defaults::watch(local) => {}
             }
             local.gates.shut();

@@ -114,8 +114,12 @@ impl Catalog {
             (Leaves::MOVES_SEQUENCE, SessionEffect::MovesSequence),
             (Leaves::DRAWS, SessionEffect::Draws),
             (Leaves::READS_LAST_VALUE, SessionEffect::LastValue),
+            (Leaves::CREATES_SLOT, SessionEffect::CreatesSlot),
+            (Leaves::UNLOGGED, SessionEffect::ReadsUnlogged),
         ];
-        let all = all.into_iter().chain(discards);
+        let has_unlogged = self.leaves(Use::Read, "").is_some_and(|it| it.has(Leaves::UNLOGGED));
+        let by_dynamic_sql = has_unlogged.then_some((Leaves::UNREAD, SessionEffect::MayReadUnlogged));
+        let all = all.into_iter().chain(discards).chain(by_dynamic_sql);
         let resettable = self.reach.iter().filter(|_| leaves.has(Leaves::MAY_RESET));
         let resets = resettable.flat_map(|reach| reach.resettable.iter().cloned().map(SessionEffect::MayReset));
         all.filter_map(|(these, session_effect)| leaves.has(these).then_some(session_effect))

@@ -276,6 +276,7 @@ fn changes_roles(words: &[&str]) -> bool {
             | ["drop", "owned", ..]
             | ["create" | "alter" | "drop", "role" | "user" | "group" | "database", ..]
             | ["comment", "on", "role" | "database", ..]
+            | ["create" | "alter" | "drop" | "on", "event", "trigger", ..]
     )
 }
 
@@ -290,9 +291,17 @@ pub(crate) fn unreplicated(text: &[u8]) -> Leaves {
     if has("lo_") && LARGE_OBJECT_WRITERS.iter().any(|(name, _)| has(&format!("{name}("))) || has("lowrite(") {
         found |= Leaves::WRITES_LARGE_OBJECT;
     }
-    if ["grant ", "revoke ", " role ", " user ", " owned ", " database "]
-        .into_iter()
-        .any(has)
+    if [
+        "grant ",
+        "revoke ",
+        " role ",
+        " user ",
+        " owned ",
+        " database ",
+        " event trigger ",
+    ]
+    .into_iter()
+    .any(has)
     {
         found |= Leaves::CHANGES_ROLES;
     }

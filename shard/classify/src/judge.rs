@@ -277,6 +277,7 @@ impl Judge<'_> {
                 self.code |= Leaves::CHANGES_ROLES;
                 Effect::Utility
             }
+            Node::CreateSubscriptionStmt(_) => self.leaves([SessionEffect::CreatesSubscription], Effect::Utility),
             Node::DropStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Utility),
             Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
                 self.leaves([SessionEffect::Maintenance], Effect::Utility)
@@ -345,6 +346,9 @@ impl Judge<'_> {
     pub(crate) fn uses(&mut self, how: Use, name: &str) {
         let known = self.catalog.leaves(how, name);
         self.code |= known.unwrap_or_default();
+        if known.is_none() && how == Use::Read {
+            self.verdict.session_effects.push(SessionEffect::MayReadUnlogged);
+        }
         if known.is_none() || self.freshness == Freshness::Outdated {
             self.code |= match how {
                 Use::Call if known.is_none_or(|leaves| leaves.has(Leaves::USER_CODE)) => {
@@ -388,7 +392,10 @@ fn is_about_roles(node: Node<'_>) -> bool {
         | Node::DropRoleStmt(_)
         | Node::GrantRoleStmt(_)
         | Node::ReassignOwnedStmt(_)
+        | Node::CreateEventTrigStmt(_)
+        | Node::AlterEventTrigStmt(_)
         | Node::AlterDatabaseSetStmt(_) => return true,
+        Node::DropStmt(statement) => statement.remove_type,
         Node::GrantStmt(statement) => statement.objtype,
         Node::CommentStmt(statement) => statement.objtype,
         Node::RenameStmt(statement) => statement.rename_type,
@@ -397,7 +404,10 @@ fn is_about_roles(node: Node<'_>) -> bool {
     };
     matches!(
         object,
-        ObjectType::OBJECT_ROLE | ObjectType::OBJECT_DATABASE | ObjectType::OBJECT_PARAMETER_ACL
+        ObjectType::OBJECT_ROLE
+            | ObjectType::OBJECT_DATABASE
+            | ObjectType::OBJECT_PARAMETER_ACL
+            | ObjectType::OBJECT_EVENT_TRIGGER
     )
 }
 

@@ -86,6 +86,10 @@ impl Leaves {
     pub(crate) const SETS_LOCALLY: Self = Leaves(1 << 18);
     /// The code may change a setting whose name is computed, for its transaction.
     pub(crate) const SETS_UNNAMED: Self = Leaves(1 << 19 | Self::SETS_LOCALLY.0);
+    /// It uses an unlogged table, whose rows only the writer has.
+    pub const UNLOGGED: Self = Leaves(1 << 20);
+    /// It creates a replication slot.
+    pub(crate) const CREATES_SLOT: Self = Leaves(1 << 21);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {
@@ -107,6 +111,7 @@ impl Leaves {
             "nextval" | "setval" => Self::DRAWS,
             "currval" | "lastval" => Self::READS_LAST_VALUE,
             "current_setting" => Self::READS_SESSION,
+            "pg_create_logical_replication_slot" | "pg_copy_logical_replication_slot" => Self::CREATES_SLOT,
             "setseed" | "dblink_connect" | "dblink_connect_u" => Self::PINS,
             "execute_with_quorum" | "query_to_xml" | "query_to_xml_and_xmlschema" | "ts_stat" => Self::OPAQUE,
             _ if name.starts_with("pg_") && name.contains("_advisory_") && !name.contains("_xact_") => Self::HOLDS,

@@ -137,9 +137,8 @@ impl Judge<'_> {
     /// Notes code that the query most likely does not run. That is no reason to pin it for good, or to refuse it.
     fn may_use(&mut self, how: Use, name: &str) {
         let leaves = self.catalog.leaves(how, name).unwrap_or_default();
-        self.code |= leaves.without(
-            Leaves::PINS | Leaves::RESETS | Leaves::MAY_RESET | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES,
-        );
+        let lasting = Leaves::PINS | Leaves::RESETS | Leaves::MAY_RESET | Leaves::CHANGES_ROLES;
+        self.code |= leaves.without(lasting | Leaves::WRITES_LARGE_OBJECT | Leaves::CREATES_SLOT);
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {

@@ -68,6 +68,14 @@ pub enum SessionEffect {
     WritesLargeObject,
     /// The statement exports or imports a snapshot. Both have to happen on one node.
     SharesSnapshot,
+    /// The statement may create a logical replication slot.
+    CreatesSlot,
+    /// `CREATE SUBSCRIPTION`.
+    CreatesSubscription,
+    /// The statement uses an unlogged table.
+    ReadsUnlogged,
+    /// It has dynamic SQL that could, or the name of a table that may be a new one.
+    MayReadUnlogged,
     /// `DEALLOCATE` of this statement.
     Deallocate(String),
     /// The statement drops all prepared statements.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use synapse_engine_context::config::endpoint::{Pool as PoolMode, Quorum};
+use synapse_engine_context::config::endpoint::{Pool as PoolMode, Quorum, Writes};
 use synapse_engine_identity::CellName;
 use synapse_shard_coordinator::{Cells, Coordinator, Next};
 use synapse_shard_map::Version;
@@ -34,6 +34,8 @@ use crate::{Endpoint, lock};
 const GOODBYE_MAX: Duration = Duration::from_secs(5);
 /// How many greetings are kept for a role.
 const GREETINGS_MAX: usize = 32;
+/// Tells `synapse.require_writer` what a server connection is for.
+const PORT: &str = "synapse.port";
 
 pub(crate) struct Session {
     pub(crate) endpoint: Arc<Endpoint>,
@@ -117,6 +119,8 @@ impl Session {
         }
         if client.who.port == Access::Read {
             opening = read_only(opening);
+        } else if endpoint.config().writes == Writes::One {
+            opening.set(PORT, b"writer");
         }
         // Equal clients share one copy of all three.
         let key = [opening, settings];
@@ -405,5 +409,6 @@ impl Checkout {
 
 pub(crate) fn read_only(mut opening: Settings) -> Settings {
     opening.set("default_transaction_read_only", b"on");
+    opening.set(PORT, b"reader");
     opening
 }

@@ -56,6 +56,10 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::ListsStatements
             | SessionEffect::ChangesRoles
             | SessionEffect::WritesLargeObject
+            | SessionEffect::CreatesSlot
+            | SessionEffect::CreatesSubscription
+            | SessionEffect::ReadsUnlogged
+            | SessionEffect::MayReadUnlogged
             | SessionEffect::SharesSnapshot => {}
             SessionEffect::Set(_)
             | SessionEffect::Reset(_)
@@ -177,6 +181,10 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::ChangesRoles
             | SessionEffect::WritesLargeObject
             | SessionEffect::SharesSnapshot
+            | SessionEffect::CreatesSlot
+            | SessionEffect::CreatesSubscription
+            | SessionEffect::ReadsUnlogged
+            | SessionEffect::MayReadUnlogged
             | SessionEffect::Deallocate(_)
             | SessionEffect::DeallocateAll
             | SessionEffect::LooksUpTypes
@@ -213,12 +221,18 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
     for session_effect in &verdict.session_effects {
         if *session_effect == SessionEffect::WritesLargeObject {
             one_node::refuse_large_object(binding)?;
+        } else if *session_effect == SessionEffect::CreatesSlot {
+            one_node::refuse_slot(binding)?;
+        } else if *session_effect == SessionEffect::CreatesSubscription {
+            one_node::refuse_subscription(binding)?;
         } else if *session_effect == SessionEffect::ChangesRoles {
             one_node::watch_roles(binding)?;
         } else if *session_effect == SessionEffect::ListsStatements {
             kept::close_all(binding);
-        } else if *session_effect == SessionEffect::SharesSnapshot {
+        } else if let SessionEffect::SharesSnapshot | SessionEffect::MayReadUnlogged = session_effect {
             one_node::read_on_writer(binding)?;
+        } else if *session_effect == SessionEffect::ReadsUnlogged {
+            one_node::read_unlogged(binding)?;
         } else if let SessionEffect::ResetsMidway(setting) = session_effect {
             defaults::resets_midway(binding, setting.as_deref())?;
         } else if let SessionEffect::MayReset(setting) = session_effect {

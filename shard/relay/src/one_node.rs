@@ -95,16 +95,37 @@ pub(crate) fn not_told(binding: &mut Binding<'_>, error: Response<'_>) {
 }
 
 pub(crate) fn refuse_large_object(binding: &mut Binding<'_>) -> Sent {
+    refuse_with_peers(
+        binding,
+        "large objects cannot be written",
+        "Use bytea. To convert a column: ALTER TABLE t ALTER c TYPE bytea USING lo_get(c).",
+    )
+}
+
+pub(crate) fn refuse_slot(binding: &mut Binding<'_>) -> Sent {
+    refuse_with_peers(
+        binding,
+        "a replication slot cannot be created by SQL",
+        "Let the consumer create it on its replication connection to the endpoint. That is a feed, and outlives a failover.",
+    )
+}
+
+pub(crate) fn refuse_subscription(binding: &mut Binding<'_>) -> Sent {
+    refuse_with_peers(
+        binding,
+        "a subscription cannot be created",
+        "To move a database in, use synapsed adopt --from. For one that depends on its node, use that server's own port.",
+    )
+}
+
+fn refuse_with_peers(binding: &mut Binding<'_>, what: &str, way_out: &'static str) -> Sent {
     if !binding.backend.has_peers {
         return Ok(());
     }
     binding.refuse_statement(
-        Problem::new(
-            "0A000",
-            "large objects cannot be written through an endpoint of a cluster",
-        )
-        .detail("The statement, or code that it can run, writes one. The next writer would not have it.")
-        .hint("Use bytea. To convert a column: ALTER TABLE t ALTER c TYPE bytea USING lo_get(c)."),
+        Problem::new("0A000", format!("{what} through an endpoint of a cluster"))
+            .detail("The statement, or code that it can run, does that. The next writer would not have the result.")
+            .hint(way_out),
     )
 }
 
@@ -116,4 +137,20 @@ pub(crate) fn read_on_writer(binding: &mut Binding<'_>) -> Sent {
     binding.drain()?;
     binding.relay.transaction.reads_on_writer = true;
     binding.start_over()
+}
+
+/// Any other node would answer that the table is empty.
+pub(crate) fn read_unlogged(binding: &mut Binding<'_>) -> Sent {
+    read_on_writer(binding)?;
+    if !binding.backend.is_reader() || binding.relay.transaction.reads_on_writer {
+        return Ok(());
+    }
+    binding.refuse_statement(
+        Problem::new(
+            "0A000",
+            "this transaction of the reader port cannot read an unlogged table",
+        )
+        .detail("Only the writer has its rows, and the transaction cannot begin again there.")
+        .hint("Read the table first in its transaction, or use the writer port."),
+    )
 }

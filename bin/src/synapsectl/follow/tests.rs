@@ -12,7 +12,7 @@ fn a_result_keeps_its_digits() {
 fn the_last_line_says_how_it_ended() {
     assert!(matches!(
         read("{\"done\":{\"equal\":true,\"confirmed\":true}}"),
-        Some(Line::Done(Done { equal: true }))
+        Some(Line::Done(Done { equal: true, .. }))
     ));
     let failed = read("{\"failed\":{\"status\":504,\"error\":\"slow\",\"hint\":null}}");
     assert!(matches!(failed, Some(Line::Failed { status: 504, .. })));

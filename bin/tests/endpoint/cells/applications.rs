@@ -68,7 +68,7 @@ async fn copy_schema(cluster: &Cluster) {
 #[tokio::test]
 async fn a_django_application_works_through_cell_add_and_a_migration_as_on_one_server() {
     let cluster = start_cells(&[Server::Own], &[Server::Own], "failover-after = '1m'").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let [sharded, plain] = [(cluster.port("n1"), "app"), (cluster.node("n1").postgres_port, "plain")]
         .map(|(port, database)| Tracker(format!("postgresql://app@127.0.0.1:{port}/{database}")));
     let on_both = async |release, arguments| {

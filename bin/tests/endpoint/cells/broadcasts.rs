@@ -72,7 +72,7 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
     cluster.until_mode("replicate").await;
     cluster.writer_of(&["c1"]).await;
     cluster.sql_all("GRANT CREATE ON DATABASE app TO app").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
     twin.direct.value(&format!("{SCHEMA}; {ROWS}")).await;
     open(&cluster, &[("b1", 1), ("c1", 3)]).await;

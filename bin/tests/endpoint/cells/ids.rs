@@ -39,7 +39,7 @@ pub(super) async fn three_cells(tables: &str, shard: &str) -> Cluster {
     cluster.sql_all(extensions).await;
     cluster.add_cell("b1").await;
     cluster.add_cell("c1").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
     twin.direct.value(tables).await;
     twin.pooled.value(&format!("{tables}; {shard}")).await;

@@ -135,7 +135,7 @@ async fn rows_are_not_restored_from_a_server_that_has_only_a_part_of_their_table
     let cluster = start_cells(&[Server::Own], &[Server::Own], STAYS).await;
     bank::open(&cluster, &["n1", "b1"]).await;
     cluster.client("n1").await.value("INSERT INTO jobs VALUES (1)").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let dsn = |port: u16, database: &str| format!("host=127.0.0.1 port={port} user=app dbname={database}");
     let ([main, b], endpoint) = (
         ["n1", "b1"].map(|it| dsn(cluster.node(it).postgres_port, "app")),

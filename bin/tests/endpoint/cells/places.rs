@@ -28,7 +28,8 @@ async fn a_cell_beyond_max_nodes_draws_only_what_main_lends() {
     let first: u32 = client.value(INSERT).await.parse().unwrap();
     // The cells that were not added have no such table.
     client.value("INSERT INTO task VALUES (900000, 1), (900001, 2)").await;
-    let refused = cluster.try_sql(follower, INSERT).await.unwrap_err();
+    let repair = format!("SET synapse.ddl = 'alone'; {INSERT}");
+    let refused = cluster.try_sql(follower, &repair).await.unwrap_err();
     has(&format!("{refused:?}"), "has no range");
     has(
         &cluster.ctl(follower, &["writer", "move", "--to", follower]).await,

@@ -55,7 +55,7 @@ async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_
         "failover-after = '1m', gather-limit = '128kB'",
     )
     .await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     for node in ["n1", "b1"] {
         cluster.sql_alone(node, "CREATE ROLE clerk ROLE app").await;
     }

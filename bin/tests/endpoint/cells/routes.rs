@@ -36,7 +36,7 @@ impl Cluster {
 #[tokio::test]
 async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongly() {
     let cluster = start_cells(&[Server::Own], &[Server::Eighteen], "failover-after = '1m'").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let mut twin = cluster.routed(cluster.port("b1"), &[]).await;
     twin.direct.value(SCHEMA).await;
     cluster.add_cell("b1").await;

@@ -144,7 +144,7 @@ impl Shop {
             self.statements.extend(written.committed);
             errors.extend(written.errors);
         }
-        cluster.sql_alone("n1", "CREATE DATABASE plain").await;
+        cluster.create_plain("n1").await;
         let plain = connect(cluster.node("n1").postgres_port, "postgres", "plain")
             .await
             .unwrap();

@@ -32,7 +32,7 @@ fn rows(tenant: &str) -> String {
 async fn tenants_with_their_own_schemas_move_and_are_answered_as_by_one_server() {
     let cluster = start_cells(&[Server::Own], &[Server::Eighteen], "failover-after = '1m'").await;
     cluster.sql_all("GRANT CREATE ON DATABASE app TO app").await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let (tables, rows) = (TENANTS.map(tables).concat(), TENANTS.map(rows).concat());
     let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
     twin.run(&format!("Q {SHARED}; {tables} {rows} CREATE SCHEMA empty"))

@@ -29,7 +29,7 @@ async fn a_transaction_in_three_cells_gives_the_answers_of_one_server() {
         .sql_all("CREATE ROLE clerk; GRANT pg_read_all_data, pg_write_all_data TO clerk; GRANT clerk TO app")
         .await;
     bank::open(&cluster, &["n1", "b1", "c1"]).await;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let mut twin = cluster.routed(cluster.port("b1"), &[]).await;
     twin.direct.value(&format!("{}; {}", bank::SCHEMA, bank::ROWS)).await;
 

@@ -72,7 +72,7 @@ async fn the_nearest_vectors_of_all_cells_are_found_by_their_indexes() {
 async fn with_items() -> Cluster {
     let cluster = start_cells(&[Server::WithVector], &[Server::WithVector], "failover-after = '1m'").await;
     let port = cluster.node("n1").postgres_port;
-    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    cluster.create_plain("n1").await;
     let administrator = connect(port, "postgres", "plain").await.unwrap();
     administrator.batch_execute(EXTENSION).await.unwrap();
     for node in ["n1", "b1"] {

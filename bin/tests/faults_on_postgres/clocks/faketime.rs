@@ -24,6 +24,7 @@ impl Cluster {
                 synapsed,
                 schema_changes: None,
                 endpoint: None,
+                writers: Some(synapse_engine_sandbox::Writers::Many),
             }
         })
         .await;

@@ -17,6 +17,10 @@ pub struct Verdict {
     pub equal: bool,
     /// The verdict on each table.
     pub tables: Vec<Box<RawValue>>,
+    /// What only one server has, in words. It is missing if there is nothing, and when tables are named.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(default)]
+    pub unreplicated: Vec<String>,
 }
 
 /// The verdict on one table.

@@ -25,7 +25,7 @@ pub struct ArchiveSection {
     #[serde(default = "tail", deserialize_with = "duration")]
     pub tail: Duration,
     /// The daemon takes a base backup when the newest one is this old. `None`: only when it is asked to.
-    #[serde(default, deserialize_with = "some_duration")]
+    #[serde(default = "daily", deserialize_with = "duration_or_never")]
     pub backup_every: Option<Duration>,
     /// After each of its backups the daemon deletes what no restore within this time needs. `None`: it deletes nothing.
     #[serde(default, deserialize_with = "some_duration")]
@@ -36,7 +36,7 @@ impl ArchiveSection {
     pub(super) fn check(&self) -> Result<(), String> {
         if self.backup_every.is_some_and(|every| every < Duration::from_secs(60)) {
             return Err(
-                "[archive] backup-every: expected at least \"1min\"; hint: leave it out for no schedule".to_owned(),
+                "[archive] backup-every: expected at least \"1min\"; hint: \"never\" turns the schedule off".to_owned(),
             );
         }
         if self.keep_window.is_some_and(|window| window.is_zero()) {
@@ -49,12 +49,27 @@ impl ArchiveSection {
 }
 
 pub(super) fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    let text = String::deserialize(deserializer)?;
+    parse_duration(&String::deserialize(deserializer)?)
+}
+
+fn duration_or_never<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    match String::deserialize(deserializer)?.as_str() {
+        "never" => Ok(None),
+        text => parse_duration(text),
+    }
+}
+
+fn parse_duration<E: Error>(text: &str) -> Result<Option<Duration>, E> {
     // Who means a month would keep a minute.
     if text.trim_end().ends_with('m') {
-        return Err(D::Error::custom("m is ambiguous: expected min or months"));
+        return Err(E::custom("m is ambiguous: expected min or months"));
     }
-    humantime::parse_duration(&text).map(Some).map_err(D::Error::custom)
+    humantime::parse_duration(text).map(Some).map_err(E::custom)
+}
+
+/// WAL alone restores nothing.
+fn daily() -> Option<Duration> {
+    Some(Duration::from_hours(24))
 }
 
 fn slot() -> SlotName {

@@ -186,7 +186,7 @@ impl Default for EndpointSection {
             client_ca: None,
             threads: NonZeroU8::MIN,
             writes: Writes::One,
-            quorum: Quorum::Off,
+            quorum: Quorum::Durable,
             quorum_size: None,
             quorum_degrade_after: None,
             failover_after: Duration::from_secs(1),

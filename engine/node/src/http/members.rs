@@ -49,6 +49,8 @@ pub(crate) async fn remove(
     let (members, state) = (daemon.shared.members(), membership.state());
     let is_known = |node| members.get(node).is_some() || state.as_ref().is_some_and(|it| it.cell_of(node).is_some());
     let all_known = !nodes.is_empty() && nodes.iter().copied().all(is_known);
+    let own_cell = BTreeSet::from_iter(nodes.iter().copied().filter(|node| members.get(*node).is_some()));
+    super::only_here::refuse(&daemon, own_cell, "the removal would lose something").await?;
     if all_known && !confirm {
         let loss = |node: &NodeId| {
             if membership.is_alive(*node) {

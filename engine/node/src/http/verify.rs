@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::failure::Failure;
+use super::only_here;
 use crate::daemon::Daemon;
 
 /// How an answer is given.
@@ -38,18 +39,32 @@ enum Form {
 pub(super) async fn verify(daemon: Arc<Daemon>, query: Vec<(String, String)>) -> Result<Response, Failure> {
     let (wanted, form) = read(query)?;
     let (tell, events) = Tell::channel();
-    let work: Work<bool> = Box::pin(async move {
+    let work: Work<(bool, Vec<String>)> = Box::pin(async move {
         let equal = unless_stopped(&daemon, verify::verify(&daemon.shared, &wanted, &tell)).await?;
         if equal {
             crate::checks::repeat_failed_comparison(&daemon, daemon.shared.cell()).await;
         }
-        Ok(equal)
+        let mut unreplicated = Vec::new();
+        if wanted.tables.is_empty() && daemon.shared.peers_expected() > 0 {
+            for node in daemon.shared.nodes() {
+                unreplicated.extend(only_here::of(&daemon, node).await.map_err(VerifyError::Ask)?);
+            }
+        }
+        Ok((equal && unreplicated.is_empty(), unreplicated))
     });
     match form {
-        Form::Followed => Ok(followed(work, events, |equal| json!({ "equal": equal }))),
+        Form::Followed => {
+            let done = |(equal, unreplicated)| json!({ "equal": equal, "unreplicated": unreplicated });
+            Ok(followed(work, events, done))
+        }
         Form::Whole => {
-            let (equal, tables) = whole(work, events).await?;
-            Ok(Json(Verdict { equal, tables }).into_response())
+            let ((equal, unreplicated), tables) = whole(work, events).await?;
+            Ok(Json(Verdict {
+                equal,
+                tables,
+                unreplicated,
+            })
+            .into_response())
         }
     }
 }

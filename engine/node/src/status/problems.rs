@@ -65,6 +65,7 @@ pub(super) fn problems(
     problems.extend(of_archive(daemon));
     problems.extend(daemon.schema.problems());
     problems.extend(daemon.writer.problems());
+    problems.extend(crate::writers::problem(daemon));
     problems.extend(daemon.moves.problems());
     problems.extend(
         daemon

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::load::Pgbench;
 use super::{Options, verdict};
 use crate::error::{Error, Result};
-use crate::query::{connect, statement_error};
+use crate::query::{connect, run_sql, statement_error};
 use crate::record::{NodeRecord, Record};
 use crate::{Narrator, Sandbox, What, http};
 
@@ -82,6 +82,18 @@ pub(super) async fn run(
     }))
 }
 
+/// What a node that is not the writer says to a write on its own port.
+pub(super) async fn refusal(record: &Record, peer: &NodeRecord) -> Result<String> {
+    match run_sql(peer, &record.database, "DELETE FROM pgbench_history WHERE false").await {
+        Err(Error::Statement { message, sqlstate, .. }) if sqlstate == "25006" => Ok(message),
+        Err(error) => Err(error),
+        Ok(_) => Err(Error::BadAnswer {
+            who: format!("PostgreSQL of {}", peer.name),
+            problem: "it takes writes, and is not the writer".to_owned(),
+        }),
+    }
+}
+
 /// Waits until a node takes transactions.
 async fn writer(asked: &NodeRecord) -> Result<String> {
     let mut schedule = Schedule::every(POLL_INTERVAL).within(WRITER_TIMEOUT);
@@ -102,7 +114,7 @@ async fn writer(asked: &NodeRecord) -> Result<String> {
 
 /// Each transaction of pgbench leaves one row.
 async fn history(record: &Record, node: &NodeRecord) -> Result<u64> {
-    let row = connect(node.postgres_port, &record.database, &node.name)
+    let row = connect(node, &record.database)
         .await?
         .query_one("SELECT count(*) FROM pgbench_history", &[])
         .await;

@@ -57,8 +57,9 @@ impl Pgbench {
         })
     }
 
-    fn command(&self, port: u16) -> Command {
+    fn command(&self, record: &Record, port: u16) -> Command {
         let mut command = self.server.command("pgbench", &Owner::Caller);
+        command.envs(record.login.iter().map(|login| ("PGPASSWORD", &login.password)));
         command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]);
         command
     }
@@ -72,7 +73,7 @@ impl Pgbench {
     }
 
     pub(super) async fn initialize(&self, record: &Record, node: &NodeRecord, steps: &str) -> Result<()> {
-        let mut command = self.command(node.postgres_port);
+        let mut command = self.command(record, node.postgres_port);
         command.args(["-i", "-I", steps, "-s", SCALE, "-q", &record.database]);
         process::run(&mut command).await.map(drop)
     }
@@ -110,7 +111,7 @@ impl Pgbench {
         seconds: u64,
         tps: watch::Sender<f64>,
     ) -> Result<Load> {
-        let (mut command, program) = (self.command(port), self.server.bin.join("pgbench"));
+        let (mut command, program) = (self.command(record, port), self.server.bin.join("pgbench"));
         command.args(["-n", "-j", "1", "-P", "1", "-c", CLIENTS, "-T", &seconds.to_string()]);
         if self.server.major() >= RETRIES_SINCE {
             command.arg("--max-tries=100");

@@ -156,12 +156,12 @@ impl Report {
                 "\nThe cluster is up. One address reaches both cells:\n  psql '{dsn}'"
             );
         }
-        writeln!(f, "\nThe cluster is up. Connect to any node, write anywhere:")?;
+        writeln!(f, "\nThe cluster is up. Each server can be read:")?;
         for node in &self.nodes {
             writeln!(f, "  psql '{}'", node.dsn)?;
         }
         if let Some(failover) = &self.failover {
-            writeln!(f, "Or use one address for all:\n  psql '{}'", failover.dsn)?;
+            writeln!(f, "One address leads to the writer:\n  psql '{}'", failover.dsn)?;
         }
         Ok(())
     }

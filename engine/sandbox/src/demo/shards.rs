@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::load::Pgbench;
 use super::{Options, verdict};
 use crate::error::Result;
-use crate::query::{connect, run_sql, statement_error};
+use crate::query::{connect, run_sql_on_writer, statement_error};
 use crate::record::{NodeRecord, Record};
 use crate::{Narrator, PgBin, Sandbox};
 
@@ -65,7 +65,7 @@ pub(super) async fn run(
 ) -> Result<Sharding> {
     let (first, cell) = (&record.nodes[0], CELL.parse().expect("a letter is a name"));
     narrate("sharding pgbench's accounts and tellers");
-    run_sql(first, &record.database, SHARD).await?;
+    run_sql_on_writer(record, SHARD).await?;
     verdict::wait(&options.synapsectl, record, narrate).await?;
     let mut sandbox = Sandbox::open(&options.dir)?;
     sandbox
@@ -106,12 +106,12 @@ pub(super) async fn run(
         found: (history_now - history).try_into().unwrap_or(0),
         failed,
         whole: (stayed + moved, gap_in_main + gap_in_new) == (accounts, gap),
-        dsn: format!("postgresql://postgres@127.0.0.1:{port}/{}", record.database),
+        dsn: record.endpoint_dsn(),
     })
 }
 
 async fn sums(record: &Record, node: &NodeRecord) -> Result<[i64; 3]> {
-    let client = connect(node.postgres_port, &record.database, &node.name).await?;
+    let client = connect(node, &record.database).await?;
     let row = client.query_one(SUMS, &[]).await;
     row.and_then(|it| Ok([it.try_get(0)?, it.try_get(1)?, it.try_get(2)?]))
         .map_err(|error| statement_error(&node.name, error))

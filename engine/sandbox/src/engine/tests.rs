@@ -17,6 +17,7 @@ fn the_configuration_has_the_documented_keys() {
             listen: "127.0.0.1:7401",
             advertise: None,
             join: vec!["127.0.0.1:7411".to_owned()],
+            writers: None,
         },
         api: ApiSection {
             listen: "127.0.0.1:7402",

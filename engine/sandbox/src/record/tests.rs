@@ -30,6 +30,8 @@ pub(crate) fn sample() -> Record {
         demo: false,
         schema_changes: None,
         endpoint: None,
+        writers: None,
+        login: None,
         regions: Regions::default(),
         delay: None,
         nodes: vec![node],

@@ -23,10 +23,10 @@ fn a_node_may_not_be_named_like_a_file_of_the_sandbox() {
         version: "15.18".to_owned(),
     };
     for name in ["token", "ca", "Bad", "1n", ""] {
-        let made = node_record(Path::new("/d"), name, NodePorts::above(7400), &server, "app");
+        let made = node_record(Path::new("/d"), name, NodePorts::above(7400), &server, ("app", None));
         assert_eq!(made.unwrap_err().exit_code(), 2, "{name}");
     }
-    let node = node_record(Path::new("/d"), "n4", NodePorts::above(7430), &server, "app").unwrap();
+    let node = node_record(Path::new("/d"), "n4", NodePorts::above(7430), &server, ("app", None)).unwrap();
     assert_eq!(node.dsn, "host=127.0.0.1 port=7430 user=postgres dbname=app");
     assert_eq!(
         (node.link.as_str(), node.api.as_str()),

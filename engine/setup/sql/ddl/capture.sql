@@ -128,12 +128,12 @@ BEGIN
     END IF;
     -- CONCURRENTLY commits on its way, and may take hours. It asks again at its end. DROP INDEX must not write before.
     IF synapse.is_concurrent(s) THEN
-        PERFORM synapse.require_each_cell() WHERE NOT synapse.seems_local(tg_tag, s);
+        PERFORM synapse.require_writer(NULL), synapse.require_each_cell() WHERE NOT synapse.seems_local(tg_tag, s);
         PERFORM synapse.ask('{}', '{}', synapse.roles_of(s))
           WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
     ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s)
           AND synapse.noted('idle', NULL) IS NULL THEN
-        PERFORM synapse.refuse_during_import();
+        PERFORM synapse.require_writer(NULL), synapse.refuse_during_import();
         -- Names have their meaning once the earlier changes of peers are here.
         PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', synapse.roles_of(s));
         PERFORM synapse.lock_for_grant(tg_tag);
@@ -297,7 +297,7 @@ BEGIN
         PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have',
                                    'Make that object an ordinary one, and drop it afterwards.');
     END IF;
-    PERFORM synapse.refuse_nested();
+    PERFORM synapse.admit_write(NULL), synapse.refuse_nested();
     PERFORM synapse.refuse_hashed_enum(objid) FROM pg_event_trigger_ddl_commands()
       WHERE s.shape ~ ' hash ' AND command_tag = 'CREATE TABLE';
     v_body := jsonb_set(v_body, '{settings}',

@@ -111,6 +111,19 @@ BEGIN
                                       'GRANT %s ON %s TO %s; REVOKE GRANT OPTION FOR %1$s ON %2$s FROM %3$s CASCADE'
                                   ELSE 'REVOKE %s ON %s FROM %s CASCADE' END,
                       p_item, v_here, v_grantee);
+    WHEN 'event trigger' THEN
+        RETURN concat_ws('; ', format('DROP EVENT TRIGGER IF EXISTS %I', p_item), (
+            SELECT format('CREATE EVENT TRIGGER %1$I ON %I %s EXECUTE FUNCTION %I.%I(); ALTER EVENT TRIGGER %1$I %6$s; '
+                          'ALTER EVENT TRIGGER %1$I OWNER TO %7$I; COMMENT ON EVENT TRIGGER %1$I IS %8$L',
+                          p_item, event,
+                          (SELECT 'WHEN TAG IN (' || string_agg(quote_literal(tag), ', ') || ')' FROM unnest(tags) tag),
+                          schema, function,
+                          CASE enabled WHEN 'D' THEN 'DISABLE' WHEN 'R' THEN 'ENABLE REPLICA'
+                                       WHEN 'A' THEN 'ENABLE ALWAYS' ELSE 'ENABLE' END,
+                          coalesce(owner, pg_get_userbyid(10)), comment)
+              FROM jsonb_to_record(p_value) AS t (event text, tags text[], enabled text, schema name, function name,
+                                                  owner name, comment text)
+             WHERE p_value IS NOT NULL));
     WHEN 'parameter' THEN
         RETURN (SELECT format('REVOKE ALL ON PARAMETER %I FROM %s CASCADE; %s', p_item, v_grantee,
                               string_agg(format('GRANT %s ON PARAMETER %I TO %s %s', key, p_item, v_grantee,

@@ -1,5 +1,6 @@
--- Sends changes of roles and of the database to the peers (decision 25). No event trigger sees those, so an endpoint
--- has the catalogue compared before and after a statement that may make one. role_replay.sql is the peer's side.
+-- Sends changes of roles, of the database and of event triggers to the peers (decision 25). No event trigger sees
+-- those, so an endpoint has the catalogue compared before and after a statement that may make one. role_replay.sql is
+-- the peer's side.
 
 -- Whether a role can reach more than its own data.
 CREATE OR REPLACE FUNCTION synapse.is_privileged(p_role name) RETURNS boolean
@@ -59,6 +60,16 @@ BEGIN
                      NULL, NULL, to_jsonb(description)
                 FROM pg_shdescription
                WHERE classoid = 'pg_authid'::regclass OR (classoid, objoid) = ('pg_database'::regclass, v_here)
+              -- An extension's script makes its own on each node.
+              UNION ALL
+              SELECT 'event trigger', 0, NULL, evtname,
+                     jsonb_build_object('event', evtevent, 'tags', evttags, 'enabled', evtenabled,
+                                        'schema', nspname, 'function', proname,
+                                        'owner', pg_get_userbyid(nullif(evtowner, 10)),
+                                        'comment', obj_description(e.oid, 'pg_event_trigger'))
+                FROM pg_event_trigger e JOIN pg_proc p ON p.oid = evtfoid JOIN pg_namespace n ON n.oid = pronamespace
+               WHERE nspname <> 'synapse'
+                 AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (e.tableoid, e.oid, 'e'))
               -- One object of each owner shows where REASSIGN OWNED has put them all.
               UNION ALL
               (SELECT DISTINCT ON (refobjid) 'owns', refobjid, '', ARRAY[dbid, classid, objid]::text, 'true'::jsonb
@@ -86,11 +97,12 @@ AS $$
       FROM synapse.role_facts(),
            convert_to(concat_ws(' ', kind, item,
                                 CASE kind WHEN 'member' THEN NULL
+                                          WHEN 'event trigger' THEN value - 'owner'
                                           WHEN 'options' THEN value - '{LOGIN, VALID UNTIL}'::text[]
                                           ELSE value END),
                       'UTF8') AS fact
      WHERE role IS DISTINCT FROM session_user
-       AND (kind IN ('options', 'setting', 'setting here', 'grant', 'limit')
+       AND (kind IN ('options', 'setting', 'setting here', 'grant', 'limit', 'event trigger')
             OR kind = 'member' AND value @? '$[*] ? (@.set != false || @.inherit != false)')
      GROUP BY role
 $$;

@@ -150,7 +150,8 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- The triggers that tables lack. Only a cluster with one writer needs those after the statement.
+-- The triggers that tables lack. Only a cluster with one writer needs those after the statement, and that of
+-- one_writer.sql.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.unguarded', $view$
     SELECT n.relation, n.sequence, moment, trigger FROM synapse.numbered n
       JOIN pg_catalog.pg_class c ON c.oid = n.relation AND relkind IN ('r', 'p') AND relpersistence = 'p'
@@ -173,6 +174,12 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.unguarded', $view$
                       AND NOT EXISTS (
                               SELECT FROM pg_catalog.pg_attrdef
                                WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'))
+    UNION ALL
+    SELECT c.oid, 0, 'write', 'synapse_admit'
+      FROM pg_catalog.pg_class c
+     WHERE relkind IN ('r', 'p') AND c.oid >= 16384 AND EXISTS (SELECT FROM synapse.one_writer)
+       AND relpersistence <> 't' AND NOT synapse.is_local_schema(relnamespace::regnamespace::name)
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = 'synapse_admit')
 $view$); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
@@ -189,13 +196,16 @@ BEGIN
             IF (SELECT NOT relhastriggers AND NOT synapse.is_own_xid(xmin) FROM pg_class WHERE oid = p_table) THEN
                 LOCK TABLE synapse.grants_lock IN SHARE MODE;
             END IF;
-            -- An endpoint sees nextval in its clients' statements.
-            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)',
-                           t.trigger, t.moment, p_table::regclass,
-                           CASE t.sequence
-                               WHEN 0 THEN
+            IF t.moment = 'write' THEN
+                PERFORM synapse.create_before_write(p_table, t.trigger);
+            ELSE
+                -- An endpoint sees nextval in its clients' statements.
+                EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)',
+                               t.trigger, t.moment, p_table::regclass,
+                               CASE t.sequence WHEN 0 THEN
                                    'WHEN (current_setting(''synapse.on_writer'', true) IS DISTINCT FROM ''on'')' END,
-                           t.sequence);
+                               t.sequence);
+            END IF;
             UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, t.trigger);
         EXCEPTION WHEN lock_not_available OR deadlock_detected OR duplicate_object THEN
             -- The daemon tries again, and names the table in status meanwhile.
@@ -214,7 +224,8 @@ DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
                             synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
                             synapse.refuse_unseen, synapse.number_again, synapse.check_set_ids,
-                            synapse.put_times, synapse.change_key, synapse.note_writer, synapse.queue_event}';
+                            synapse.put_times, synapse.change_key, synapse.note_writer, synapse.queue_event,
+                            synapse.before_write}';
     -- Each of these has a function of its own.
     v_written text := '^!?synapse_shard_(key|child)_';
     v_text   text;

@@ -371,7 +371,11 @@ impl Server for Daemon {
     }
 
     /// The model has no unlogged tables.
-    async fn discard_outdated(&self) -> Result<(), Error> {
+    async fn give_unlogged(&self, _: Origin, _: u64, _: &Self::Fence) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn discard_outdated(&self, _: u64) -> Result<(), Error> {
         Ok(())
     }
 

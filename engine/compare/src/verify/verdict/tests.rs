@@ -39,6 +39,7 @@ fn a_difference_has_the_shape_that_scripts_rely_on() {
     });
     table.conclude();
     let verdict = Verdict {
+        unreplicated: Vec::new(),
         equal: table.equal,
         tables: vec![serde_json::value::to_raw_value(&table).unwrap()],
     };

@@ -1,0 +1,176 @@
+-- Only the writer writes, also on a server's own port (decision 54).
+-- engine/writer/src/own_port.rs is the daemon's side.
+
+-- It has its row while the cluster has one writer.
+CREATE TABLE IF NOT EXISTS synapse.one_writer (
+    only_row     boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+    -- A lone node needs no lease and no quorum, so it takes writes while its daemon is down.
+    has_peers    boolean NOT NULL,
+    -- The synchronous_commit that waits for the quorum; null without quorum commit.
+    commit_level text,
+    -- The address of this node's endpoint.
+    endpoint     text,
+    -- [replication] exclude, as pairs of patterns for LIKE.
+    excluded     jsonb   NOT NULL
+);
+
+-- A session of the daemon holds this lock, so it ends with that process.
+CREATE OR REPLACE FUNCTION synapse.takes_writes() RETURNS boolean
+LANGUAGE sql
+AS $$
+    SELECT CASE WHEN pg_catalog.pg_try_advisory_lock_shared({lock takes_writes})
+                THEN NOT pg_catalog.pg_advisory_unlock_shared({lock takes_writes}) ELSE true END
+$$;
+
+CREATE OR REPLACE FUNCTION synapse.refuse_beside_writer(p_why text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RAISE read_only_sql_transaction USING
+        MESSAGE = format('cannot write on node %s: %s', (SELECT node FROM synapse.node), p_why),
+        HINT = coalesce('Connect to the endpoint at ' || (SELECT endpoint FROM synapse.one_writer)
+                        || ', which leads to the writer.',
+                        'Connect to the writer, which `synapsectl writer show` names. '
+                        'With [endpoint] listen one address always leads there.');
+END $$;
+
+-- Fails unless this session may write the table, or change the schema if that is null. Returns whether its commit is
+-- one of the writer's own port, which no endpoint looks after.
+CREATE OR REPLACE FUNCTION synapse.require_writer(p_table oid) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- The second is all that an endpoint of the last release says.
+    v_port  text := coalesce(nullif(current_setting('synapse.port', true), ''),
+                             CASE current_setting('synapse.on_writer', true) WHEN 'on' THEN 'writer' END);
+    v_limit timestamptz := clock_timestamp() + interval '5 s';
+    w       synapse.one_writer;
+BEGIN
+    IF v_port = 'writer' THEN
+        RETURN false;
+    END IF;
+    SELECT * INTO w FROM synapse.one_writer;
+    IF FOUND AND v_port = 'reader' THEN
+        PERFORM synapse.refuse_beside_writer('this is a connection of the reader port');
+    ELSIF w.has_peers IS NOT TRUE THEN
+        RETURN false;
+    ELSIF starts_with(current_setting('application_name'), 'synapsed ') OR w.excluded <> '[]' THEN
+        IF starts_with(current_setting('application_name'), 'synapsed ')
+           AND has_function_privilege(session_user, 'synapse.sweep(boolean)', 'EXECUTE')
+           OR EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
+                                  jsonb_array_elements(w.excluded) AS pattern
+                       WHERE c.oid = p_table AND nspname LIKE pattern ->> 0 AND relname LIKE pattern ->> 1) THEN
+            RETURN false;
+        END IF;
+    END IF;
+    LOOP
+        IF synapse.takes_writes() THEN
+            -- A switchover waits for this lock's holders, and has later ones wait for its outcome.
+            PERFORM pg_advisory_xact_lock_shared({lock own_write});
+            IF synapse.takes_writes() THEN
+                RETURN true;
+            END IF;
+        END IF;
+        -- A new writer has its sequences a moment before it opens this port.
+        EXIT WHEN NOT synapse.is_writer() OR clock_timestamp() > v_limit;
+        PERFORM pg_sleep(0.01);
+    END LOOP;
+    -- A restored copy is no node. And a table's owner may have to repair the rows that a link has stopped at.
+    IF synapse.is_node()
+       AND (current_setting('synapse.ddl', true) = 'alone'
+            AND pg_has_role(synapse.session_role(), (SELECT relowner FROM pg_class WHERE oid = p_table), 'USAGE'))
+           IS NOT TRUE THEN
+        PERFORM synapse.refuse_beside_writer('it is not the writer');
+    END IF;
+    RETURN false;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.admit_write(p_table oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF synapse.noted('commit_as_writer', NULL) IS NULL THEN
+        IF synapse.require_writer(p_table) THEN
+            PERFORM synapse.at_commit('commit_as_writer');
+        END IF;
+    END IF;
+END $$;
+
+-- Each table has it. It does not fire for an endpoint's connections to the writer, or for replicated rows.
+CREATE OR REPLACE FUNCTION synapse.before_write() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.admit_write(tg_relid);
+    IF tg_op = 'TRUNCATE' THEN
+        PERFORM synapse.note('has_truncated', 'true');
+    END IF;
+    RETURN CASE tg_op WHEN 'DELETE' THEN old ELSE new END;
+END $$;
+
+-- An extension's worker may begin with an UPDATE of no rows on every server, as that of pg_cron does. So the tables of
+-- extensions refuse rows, and not statements.
+CREATE OR REPLACE FUNCTION synapse.create_before_write(p_table regclass, p_name name) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    EXECUTE format('CREATE TRIGGER %I BEFORE INSERT OR UPDATE OR DELETE %s '
+                   'WHEN (current_setting(''synapse.port'', true) IS DISTINCT FROM ''writer'') '
+                   'EXECUTE FUNCTION synapse.before_write()',
+                   p_name,
+                   format(CASE WHEN EXISTS (SELECT FROM pg_depend JOIN pg_class c ON c.oid = objid AND relkind = 'r'
+                                             WHERE (classid, objid, deptype) = (c.tableoid, p_table::oid, 'e'))
+                               THEN 'ON %s FOR EACH ROW' ELSE 'OR TRUNCATE ON %s' END, p_table));
+END $$;
+
+-- Does for a commit on the writer's own port what an endpoint does for its clients: the commit waits for the quorum,
+-- and a failover before that makes it void.
+CREATE OR REPLACE FUNCTION synapse.commit_as_writer() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_level   text := (SELECT commit_level FROM synapse.one_writer);
+    v_context text;
+BEGIN
+    IF NOT synapse.takes_writes() THEN
+        PERFORM synapse.refuse_beside_writer('it is no longer the writer, so this transaction is rolled back');
+    END IF;
+    -- What the client has asked for counts, and what the server or the role has by default does not.
+    IF v_level IS NOT NULL AND current_setting('synchronous_commit') NOT IN (v_level, 'remote_apply') THEN
+        PERFORM set_config(name, v_level, true)
+           FROM pg_settings WHERE name = 'synchronous_commit' AND source NOT IN ('client', 'session');
+    END IF;
+    GET DIAGNOSTICS v_context = PG_CONTEXT;
+    -- SET CONSTRAINTS and PREPARE TRANSACTION fire it too, and what follows them may be impossible to undo. A text
+    -- that only has such a word loses no more than that: its commit is late at a failover, and not void.
+    IF concat(v_context, current_query()) ~* '\m(constraints|prepare)\M' THEN
+        PERFORM synapse.note('commit_as_writer', NULL);
+    ELSIF v_level IS NOT NULL AND synapse.noted('has_truncated', NULL) IS NULL THEN
+        PERFORM synapse.provisional(false);
+    END IF;
+    RETURN NULL;
+END $$;
+
+DO $$ BEGIN PERFORM synapse.create_at_commit('commit_as_writer'); END $$;
+
+-- Ends the sessions that have written on the own port of a former writer. Those that wait for a quorum must not be
+-- told of a commit that may be void, and the others hold locks that replicated rows need. Returns how many there were.
+CREATE OR REPLACE FUNCTION synapse.end_own_writes(p_key bytea) RETURNS integer
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_ended integer[] := '{}';
+    v_left  integer[];
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    LOOP
+        v_left := ARRAY(SELECT pid FROM pg_locks JOIN pg_database d ON d.oid = database
+                         WHERE (locktype, classid, objid, objsubid) = ('advisory', {lock own_write}, 2)
+                           AND mode = 'ShareLock' AND granted AND pid IS NOT NULL AND datname = current_database());
+        EXIT WHEN v_left = '{}';
+        PERFORM pg_terminate_backend(pid) FROM unnest(v_left) AS pid WHERE pid <> ALL (v_ended);
+        v_ended := ARRAY(SELECT DISTINCT unnest(v_ended || v_left));
+        PERFORM pg_sleep(0.005);
+    END LOOP;
+    RETURN cardinality(v_ended);
+END $$;
