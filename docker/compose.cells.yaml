@@ -1,12 +1,12 @@
-# Adds the cell b to compose.yaml and compose.endpoint.yaml. docs/operate/containers.md is the manual.
+# Adds the cell b to compose.yaml. docs/operate/containers.md is the manual.
 # Its nodes publish only their status pages: the endpoints of main route to all cells.
 x-settings: &settings
   command:
     - postgres
-    - --wal_level=logical
-    - --track_commit_timestamp=on
-    - --synchronous_commit=local
-    - --synchronous_standby_names="synapsed capture"
+    - -c
+    - wal_level=logical
+    - -c
+    - track_commit_timestamp=on
     - --max_prepared_transactions=${MAX_PREPARED_TRANSACTIONS:-100}
 
 # YAML's anchors end with their file, so these repeat compose.yaml. A test keeps the two alike.
@@ -44,15 +44,11 @@ x-cell: &cell
   SYNAPSE_NODES: n1:7401 n2:7401 n3:7401
   SYNAPSE_CA_DIR: /authority
   SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
+  SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
   SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
   SYNAPSE_STORE: /archive/{node}
   SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}
   SYNAPSE_KEEP_WINDOW: ${SYNAPSE_KEEP_WINDOW-7d}
-  SYNAPSE_EXTRA_CONFIG: |
-    [endpoint]
-    listen = "0.0.0.0:5000"
-    read-listen = "0.0.0.0:5001"
-    quorum = "durable"
 
 x-main: &main
   n1: { condition: service_healthy }

@@ -34,6 +34,7 @@ services:
       SYNAPSE_JOIN_TOKEN: ${SYNAPSE_JOIN_TOKEN:-}
       SYNAPSE_CLUSTER: ${SYNAPSE_CLUSTER:-synapse}
       SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
+      SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
       SYNAPSE_POSTGRES_HOST: postgres
       SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
       SYNAPSE_STORE: ${SYNAPSE_STORE-/archive/node}
@@ -44,6 +45,8 @@ services:
       test: [CMD, synapsectl, health, --live]
       start_period: 1h
     ports:
+      - { target: 5000, published: "${WRITER_PORT:-5000}", mode: host }
+      - { target: 5001, published: "${READER_PORT:-5001}", mode: host }
       - { target: 7401, published: "${LINK_PORT:-7401}", mode: host }
       - { target: 7403, published: "${PAGE_PORT:-7403}", mode: host }
     volumes: [synapse:/var/lib/synapse, socket:/var/run/postgresql, archive:/archive]

@@ -1,4 +1,4 @@
-# Three nodes on one machine, with Prometheus and Grafana. ./up starts them; docs/operate/containers.md is the manual.
+# Three nodes on one machine with one writer, and with Prometheus and Grafana. ./up starts them; docs/operate/containers.md is the manual.
 # A node is a stock server (pg1) and synapsed beside it (n1). The two share the server's socket.
 name: synapse
 
@@ -38,6 +38,7 @@ x-cluster: &cluster
   SYNAPSE_NODES: n1:7401 n2:7401 n3:7401
   SYNAPSE_CA_DIR: /authority
   SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
+  SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
   SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
   SYNAPSE_STORE: /archive/{node}
   SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}
@@ -67,7 +68,10 @@ services:
     <<: *synapsed
     environment: { <<: *cluster, SYNAPSE_NODE: n1, SYNAPSE_POSTGRES_HOST: pg1 }
     depends_on: { <<: *authority, pg1: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGE1_PORT:-7403}:7403"]
+    ports:
+      - ${BIND:-127.0.0.1}:${WRITER1_PORT:-5100}:5000
+      - ${BIND:-127.0.0.1}:${READER1_PORT:-5101}:5001
+      - ${BIND:-127.0.0.1}:${PAGE1_PORT:-7403}:7403
     volumes: [n1:/var/lib/synapse, socket1:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pg2:
@@ -78,7 +82,10 @@ services:
     <<: *synapsed
     environment: { <<: *cluster, SYNAPSE_NODE: n2, SYNAPSE_POSTGRES_HOST: pg2 }
     depends_on: { <<: *authority, pg2: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGE2_PORT:-7413}:7403"]
+    ports:
+      - ${BIND:-127.0.0.1}:${WRITER2_PORT:-5110}:5000
+      - ${BIND:-127.0.0.1}:${READER2_PORT:-5111}:5001
+      - ${BIND:-127.0.0.1}:${PAGE2_PORT:-7413}:7403
     volumes: [n2:/var/lib/synapse, socket2:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pg3:
@@ -89,7 +96,10 @@ services:
     <<: *synapsed
     environment: { <<: *cluster, SYNAPSE_NODE: n3, SYNAPSE_POSTGRES_HOST: pg3 }
     depends_on: { <<: *authority, pg3: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGE3_PORT:-7423}:7403"]
+    ports:
+      - ${BIND:-127.0.0.1}:${WRITER3_PORT:-5120}:5000
+      - ${BIND:-127.0.0.1}:${READER3_PORT:-5121}:5001
+      - ${BIND:-127.0.0.1}:${PAGE3_PORT:-7423}:7403
     volumes: [n3:/var/lib/synapse, socket3:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   prometheus:

@@ -1,7 +1,7 @@
 # The pod with index 0 is the node n0, and so on. Read docs/operate/kubernetes.md before you change this later.
 nodes: 3
 # More cells beside main, for sharded tables, like [{ name: b, nodes: 3 }]. Their nodes are b_0, b_1, and so on.
-# They need `endpoint.enabled` with a quorum, and share all other values with main.
+# They need endpoints with a quorum, and share all other values with main.
 cells: []
 # The most nodes of the cell main. So many nodes and cells get their own ranges of sequences. It cannot be changed later.
 # Choose 32 for a new cluster. 16 is what a release has that was installed without this value.
@@ -20,9 +20,14 @@ synapsed:
   exclude: []
   resources: { requests: { cpu: 100m, memory: 320Mi } }
 
+# one: only the writer's server takes writes. many: each does, and conflicts are resolved.
+# Empty: a release that exists keeps its choice, and a new one has one writer unless `endpoint.enabled` is false.
+writers: ""
+
 # One address, with a pool and failover: port 5000 of the Service writes, and 5001 reads. A failover needs three nodes.
+# With one writer, port 5432 of the Service is the same as port 5000.
 endpoint:
-  enabled: false
+  enabled: true
   # off, durable or applied.
   quorum: durable
   # Server connections of each pod, for each role, node and port.

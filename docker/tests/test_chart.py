@@ -114,6 +114,10 @@ class Chart(unittest.TestCase):
         label = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
         self.assertIn({"name": "SYNAPSE_REGION", "valueFrom": label}, daemon["env"])
 
+    def test_the_service_leads_to_the_servers_themselves_only_with_many_writers(self):
+        for values, port in ({}, "writer"), ({"writers": "many"}, "postgres"), ({"endpoint": {"enabled": False}}, "postgres"):
+            self.assertEqual(of_kind("Service", render(**values))["shop-synapse"]["ports"][0]["targetPort"], port)
+
     def test_wrong_values_are_refused_by_name(self):
         for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))
@@ -147,7 +151,7 @@ class Chart(unittest.TestCase):
         with_cells = render(endpoint=ENDPOINT, cells=[{"name": "b", "nodes": 11}])
         self.assertEqual(of_kind("StatefulSet", with_cells)["shop-synapse"]["selector"], {"matchLabels": released})
 
-    def test_each_cell_has_its_own_parts_and_only_main_is_behind_port_5432(self):
+    def test_each_cell_has_its_own_parts_and_an_endpoint_is_behind_each_port(self):
         cells = [{"name": "b", "nodes": 11}, {"name": "b1", "nodes": 1}, {"name": "n", "nodes": 1}]
         parts = render(endpoint=ENDPOINT, cells=cells, maxNodes=32, backup=ON_A_CLAIM, postgres={"parameters": {"max_connections": 300}})
         for part in parts:
@@ -162,7 +166,7 @@ class Chart(unittest.TestCase):
             self.assertRegex(str(spec), "--max_prepared_transactions=300'.*max-nodes = 32")
         service = balancers["shop-synapse"]
         behind = {port["port"]: selected(service["selector"], parts, port["targetPort"]) for port in service["ports"]}
-        self.assertEqual(behind, {5432: ["shop-synapse"], 5000: sorted(sets), 5001: sorted(sets)})
+        self.assertEqual(behind, {5432: sorted(sets), 5000: sorted(sets), 5001: sorted(sets)})
         stores = re.findall(r"/archive/\w+", str(of_kind("CronJob", parts)))
         self.assertEqual((len(stores), len(set(stores))), (16, 16))
 
@@ -191,6 +195,7 @@ class Chart(unittest.TestCase):
         compose, names = self.start(nodes=2, endpoint=ENDPOINT, cells=[{"name": "b", "nodes": 2}], maxNodes=32)
         for server in "postgres0", "postgres1":
             compose.sql(server, "CREATE ROLE app LOGIN PASSWORD 'secret'")
+        until(lambda: compose.ctl("synapsed0", "writer", "move", "--to=n0"))
         compose.sql("postgres0", "GRANT CREATE ON SCHEMA public TO app")
 
         def ask(pod, statements, port=5000):
@@ -219,7 +224,7 @@ class Chart(unittest.TestCase):
         self.assertRegex(compose.ctl("synapsedb-1", "backup", "list"), "full.*Z$")
 
     def test_its_pods_become_a_cluster_and_its_job_takes_a_backup(self):
-        compose, names = self.start(nodes=2)
+        compose, names = self.start(nodes=2, writers="many")
         compose.sql("postgres0", VISITS)
         for server in "postgres0", "postgres1":
             until(lambda: compose.sql(server, "SELECT to_regclass('visits')"))

@@ -1,4 +1,4 @@
-"""compose.yaml as its users meet it: one cluster, which each test leaves healthy."""
+"""compose.yaml with many writers, as its users meet it: one cluster, which each test leaves healthy."""
 
 import json
 import re
@@ -15,7 +15,8 @@ COPY = SCRATCH / "docker"
 # ./up builds its image, from the programs at hand. No package brings Grafana.
 STAGES = {"programs": f"{SCRATCH}/programs", "authorities": "docker-image://server"}
 OFFLINE = {"authority": {"build": {"context": str(PROJECT), "additional_contexts": STAGES}}, "grafana": {"profiles": ["absent"]}}
-compose = Compose("synapse", COPY / "compose.yaml", scratch_file("offline.yaml", {"services": OFFLINE}), SYNAPSE_IMAGE="synapsedb:by-up")
+FILES = COPY / "compose.yaml", scratch_file("offline.yaml", {"services": OFFLINE})
+compose = Compose("synapse", *FILES, SYNAPSE_IMAGE="synapsedb:by-up", SYNAPSE_WRITERS="many")
 ctl, sql = compose.ctl, compose.sql
 SERVERS = ["pg1", "pg2", "pg3"]
 

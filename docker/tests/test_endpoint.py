@@ -1,4 +1,4 @@
-"""compose.endpoint.yaml: one address in front of the three nodes. Then compose.cells.yaml adds a cell behind it."""
+"""compose.yaml with its defaults: one writer, and one address in front of the three nodes. Then compose.cells.yaml adds a cell behind it."""
 
 import json
 import re
@@ -11,14 +11,15 @@ from machine import DOCKER, PATIENCE, PICTURES, PROJECT, Compose, get, query, re
 from test_monitoring import WATCHED_WITH_CELLS
 
 ADDRESS = re.search(r"postgresql://app@127\S+", (PROJECT / "docs/operate/containers.md").read_text())[0]
-FILES = DOCKER / "compose.yaml", DOCKER / "compose.endpoint.yaml"
+FILES = (DOCKER / "compose.yaml",)
 PASSWORDS = {"POSTGRES_PASSWORD": "root", "GRAFANA_PASSWORD": "unused"}
 compose = Compose("endpoint", *FILES, **PASSWORDS)
 MAIN, B = ["n1", "n2", "n3"], ["b1", "b2", "b3"]
 CELLS = *FILES, DOCKER / "compose.cells.yaml"
 as_shipped = Compose("endpoint", *CELLS, **PASSWORDS)
 # Twelve containers beside a build can stall for longer than a writer's lease, and a new writer would undo the move.
-SECTION = json.loads(as_shipped("config", "--format=json"))["services"]["n1"]["environment"]["SYNAPSE_EXTRA_CONFIG"]
+WITH_SECTION = Compose("endpoint", *FILES, DOCKER / "compose.endpoint.yaml", **PASSWORDS)
+SECTION = json.loads(WITH_SECTION("config", "--format=json"))["services"]["n1"]["environment"]["SYNAPSE_EXTRA_CONFIG"]
 PATIENT = {"environment": {"SYNAPSE_EXTRA_CONFIG": SECTION + 'failover-after = "20s"', "SYNAPSE_REGION": "eu"}}
 with_cells = Compose("endpoint", *CELLS, scratch_file("patient.yaml", {"services": dict.fromkeys(MAIN + B, PATIENT)}), **PASSWORDS)
 TENANTS = range(1, 201)
@@ -71,6 +72,8 @@ class Endpoint(unittest.TestCase):
         sql("CREATE TABLE t (id serial PRIMARY KEY)")
         sql("INSERT INTO t DEFAULT VALUES")
         writer = json.loads(get(7403, "/v1/status"))["writer"]["node"]
+        peer = next(node for node in MAIN if node != writer).replace("n", "pg")
+        self.assertIn("not the writer", compose.exec(peer, "psql", "-U", "postgres", "app", "-c", "DELETE FROM t", code=1))
         with self.browser.new_page() as page:
             page.goto("http://127.0.0.1:7403/")
             expect(page.locator("#nodes li", has_text="writer")).to_contain_text(writer)

@@ -14,6 +14,7 @@ class Hosts(unittest.TestCase):
             "networks": {"lan": {"external": True}},
         }
         env |= {"SYNAPSE_NODE": f"n{i}", "SYNAPSE_ADVERTISE": f"db{i}.test:7401", "POSTGRES_PASSWORD": "it's $ecret"}
+        env |= {"WRITER_PORT": f"640{i}", "READER_PORT": f"650{i}"}
         host = Compose(f"host{i}", FILE, scratch_file(f"lan{i}.yaml", lan), PG_PORT=f"610{i}", LINK_PORT=f"620{i}", PAGE_PORT=f"630{i}", **env)
         self.addCleanup(host.down)
         host("up", "--detach")
@@ -30,7 +31,8 @@ class Hosts(unittest.TestCase):
         second.env["SYNAPSE_JOIN_TOKEN"] = first.ctl("synapsed", "node", "add", "n2", "--quiet")
         second("up", "--detach")
         second.ctl("synapsed", "health", f"--wait={PATIENCE}s")
-        second.sql("postgres", "INSERT INTO visits (place) VALUES ('second')")
+        insert = "psql", "postgresql://postgres@127.0.0.1:6402/app", "-c", "INSERT INTO visits (place) VALUES ('second')"
+        until(lambda: run(*insert, env={"PGPASSWORD": "it's $ecret"}))
         # The used token is still in its environment.
         second("restart", "synapsed")
         for host in second, first:

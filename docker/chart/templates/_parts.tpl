@@ -24,6 +24,17 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Values.maxNodes | default 16 | int }}
 {{- end }}
 
+{{/* A release whose pods have no endpoints, or are told of many writers, keeps those. */}}
+{{- define "synapsedb.writers" -}}
+{{- $present := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "synapsedb.name" .) }}
+{{- $pods := toJson (dig "spec" "template" dict $present) }}
+{{- $hasMany := and $present (or (not (contains "[endpoint]" $pods)) (contains `"SYNAPSE_WRITERS","value":"many"` $pods)) }}
+{{- if and (eq (.Values.writers | default "") "one") (not .Values.endpoint.enabled) }}
+  {{- fail "writers: one needs endpoint.enabled: only an endpoint finds the writer" }}
+{{- end }}
+{{- .Values.writers | default (or (not (empty $hasMany)) (not .Values.endpoint.enabled) | ternary "many" "one") }}
+{{- end }}
+
 {{/*
 All cells as a list in JSON, main first. Each has:
   name      its name

@@ -118,6 +118,9 @@ spec:
                 secretKeyRef: { name: {{ $name }}-join, key: token, optional: true }
             - { name: SYNAPSE_DATABASE, value: {{ quote .Values.database }} }
             - { name: SYNAPSE_STORE, value: {{ quote .Values.backup.store }} }
+            {{- /* The CronJobs take them. */}}
+            - { name: SYNAPSE_BACKUP_EVERY, value: never }
+            - { name: SYNAPSE_WRITERS, value: {{ include "synapsedb.writers" . }} }
             - name: SYNAPSE_EXTRA_CONFIG
               value: |
                 [replication]
@@ -132,6 +135,7 @@ spec:
                 [endpoint]
                 listen = "0.0.0.0:5000"
                 read-listen = "0.0.0.0:5001"
+                superusers = true
                 quorum = {{ quote $quorum }}
                 pool-size = {{ int .Values.endpoint.poolSize }}
                 {{- end }}

@@ -1,6 +1,6 @@
 {{- $name := include "synapsedb.name" . }}
 {{- $cells := include "synapsedb.cells" . | fromJsonArray }}
-# For applications: any node that is ready. A client stays with its node, so that it reads its own writes.
+# For applications: any node that is ready. A client stays with its node, so that with many writers it reads its own writes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
   selector: {{- (first $cells).selector | nindent 4 }}
   {{- end }}
   ports:
-    - { name: postgres, port: 5432, targetPort: postgres }
+    - { name: postgres, port: 5432, targetPort: {{ include "synapsedb.writers" . | eq "one" | ternary "writer" "postgres" }} }
     {{- if .Values.endpoint.enabled }}
     - { name: writer, port: 5000, targetPort: writer }
     - { name: reader, port: 5001, targetPort: reader }
