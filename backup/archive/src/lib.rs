@@ -23,11 +23,13 @@ mod points;
 mod push;
 mod receive;
 
+mod cut;
 mod verify;
 
 pub use archive::Archive;
 pub use buffer::Buffer;
 pub use copy::{Copied, copy};
+pub use cut::cut_files;
 pub use error::Error;
 pub use fetch::{Ahead, Fetched, WINDOW, fetch};
 pub use push::{Pushed, Pushing, Rest, push};

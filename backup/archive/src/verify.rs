@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use synapse_backup_catalog::wal::Indexer;
-use synapse_backup_catalog::{Coverage, Manifest, Object, Pack, PackedFrame, Stretch, decompress};
+use synapse_backup_catalog::{Coverage, Manifest, Object, Pack, Stretch};
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{Reader, SegmentName, TimelineHistory};
 
-use crate::{Archive, Error, Result};
+use crate::{Archive, Error, Result, cut, cut_files};
 
 /// The result of a verification.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -76,6 +76,7 @@ pub async fn verify(archive: &Archive, told: &(dyn Fn(&Verified) + Send + Sync))
                 verified.backups += 1;
                 reach(archive, &coverage, &manifest, &mut verified).await?;
                 frames(archive, &manifest, &packs, &mut seen, &mut verified, told).await?;
+                whole(archive, &manifest, &mut verified).await?;
             }
             Ok(None) => {}
             Err(error @ Error::Store(_)) => return Err(error),
@@ -168,6 +169,22 @@ async fn reach(archive: &Archive, coverage: &Coverage, manifest: &Manifest, veri
     Ok(())
 }
 
+/// Checks the files without which no server starts.
+async fn whole(archive: &Archive, manifest: &Manifest, verified: &mut Verified) -> Result<()> {
+    let hint = "hint: take a new backup. A restore uses an older one if it can, and this is reported until the backup is pruned";
+    match cut_files(archive, manifest).await {
+        Ok(files) => {
+            for file in files {
+                verified.problem(format!("backup {}", manifest.id), format!("{file}; {hint}"));
+            }
+        }
+        // A frame that is missing or damaged has been reported, under the name of its pack.
+        Err(error) if !verified.problems.is_empty() => tracing::debug!(%error, "cannot look into a backup"),
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
 /// Reads the frames that a backup refers to, except those that were read for another backup already.
 async fn frames(
     archive: &Archive,
@@ -194,8 +211,8 @@ async fn frames(
                 );
             }
         } else if seen.insert((pack, frame.offset)) {
-            match read(archive, object, frame).await {
-                Ok(()) => verified.frames += 1,
+            match cut::frame(archive, manifest, frame).await {
+                Ok(_) => verified.frames += 1,
                 Err(error @ Error::Store(_)) => return Err(error),
                 Err(error) => verified.problem(object, error.with_causes()),
             }
@@ -203,11 +220,4 @@ async fn frames(
         }
     }
     Ok(())
-}
-
-async fn read(archive: &Archive, object: Object, frame: &PackedFrame) -> Result<()> {
-    let range = frame.offset..frame.offset + u64::from(frame.stored);
-    let stored = archive.store().get_range(&object.to_string(), range).await?;
-    let plain = decompress(&stored, frame.crc, frame.bytes as usize);
-    plain.map(drop).map_err(|source| Error::Object { object, source })
 }

@@ -3,8 +3,8 @@ use synapse_backup_catalog::FRAME_BYTES;
 use crate::page::PAGE_BYTES;
 use crate::plan::Planned;
 
-/// The most that one call of `pg_read_binary_file` reads. Larger reads are no faster (measured from 128 KiB to 1 MiB),
-/// and the driver holds the whole result in memory.
+/// The most of a relation that one call of `pg_read_binary_file` reads. Larger reads are no faster (measured from 128 KiB
+/// to 1 MiB), and the driver holds the whole result in memory.
 pub(crate) const READ_BYTES: usize = 256 << 10;
 const PAGE: u64 = PAGE_BYTES as u64;
 /// The most calls in one query. Small files reach this limit.
@@ -16,6 +16,7 @@ pub(crate) struct Read {
     /// The index of the file.
     pub(crate) file: u32,
     pub(crate) at: u64,
+    /// By the listing. A file that is read whole may turn out to have more.
     pub(crate) bytes: u32,
 }
 
@@ -44,6 +45,19 @@ impl<F: AsRef<[Planned]>> Batches<F> {
     fn next_read(&mut self, room: u64) -> Option<Read> {
         loop {
             let file = self.files.as_ref().get(self.file)?;
+            let index = u32::try_from(self.file).expect("fewer than four billion files");
+            if file.is_read_whole() {
+                // A file that fits into no frame gets one of its own.
+                if file.bytes > room && room < FRAME_BYTES as u64 {
+                    return None;
+                }
+                self.file += 1;
+                return Some(Read {
+                    file: index,
+                    at: 0,
+                    bytes: u32::try_from(file.bytes).expect("at most WHOLE_BYTES_MAX"),
+                });
+            }
             let Some(range) = file.reads.get(self.range) else {
                 (self.file, self.range) = (self.file + 1, 0);
                 continue;
@@ -63,7 +77,7 @@ impl<F: AsRef<[Planned]>> Batches<F> {
             }
             self.within += bytes;
             return Some(Read {
-                file: u32::try_from(self.file).expect("fewer than four billion files"),
+                file: index,
                 at,
                 bytes: u32::try_from(bytes).expect("at most READ_BYTES"),
             });
@@ -78,7 +92,7 @@ impl<F: AsRef<[Planned]>> Iterator for Batches<F> {
         let (mut batch, mut room) = (Vec::new(), FRAME_BYTES as u64);
         while room > 0 && batch.len() < READS_MAX {
             let Some(read) = self.next_read(room) else { break };
-            room -= u64::from(read.bytes);
+            room = room.saturating_sub(u64::from(read.bytes));
             batch.push(read);
         }
         (!batch.is_empty()).then_some(batch)

@@ -44,6 +44,7 @@ pub(crate) async fn read(reader: &Reader, file: u32, level: i32) -> Result<Done,
             contents.add(read, bytes, |_, _| false);
             return Ok(Done {
                 reads: vec![read],
+                lengths: Vec::new(),
                 gone: Vec::new(),
                 damaged: Vec::new(),
                 packed: contents.pack(level),

@@ -16,6 +16,7 @@
 //! of a relation is the least length that it had since the earlier backup. No block from the limit on is taken from an
 //! earlier backup, and below the limit no block that was written since. A page of an earlier backup is used only if
 //! this server had it before the new backup began. A page with a wrong checksum is kept and reported, never dropped.
+//! A file that belongs to no relation is read in one piece, with the length that it has then.
 //!
 //! *What it is not.* It archives no WAL, and does not wait until the WAL that a restore needs is archived.
 //! `backup/restore` restores the files.

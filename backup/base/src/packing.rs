@@ -105,6 +105,9 @@ impl<'a> Packing<'a> {
             self.files[read.file as usize].left -= u64::from(read.bytes);
             self.totals.read += u64::from(read.bytes);
         }
+        for (file, bytes) in done.lengths {
+            self.files[file as usize].file.bytes = bytes;
+        }
         for file in done.gone {
             self.files[file as usize].is_gone = true;
         }

@@ -16,6 +16,9 @@ use crate::selection::Segment;
 /// writes.
 const NEEDED_ONE_IN: u64 = 4;
 
+/// The longest file that is read in one piece. The server replaces no longer one: those are logs, which only grow.
+pub(crate) const WHOLE_BYTES_MAX: u64 = 4 << 20;
+
 const PAGE: u64 = PAGE_BYTES as u64;
 
 /// An earlier backup from which blocks are taken over.
@@ -64,6 +67,12 @@ pub(crate) struct Planned {
 }
 
 impl Planned {
+    /// Whether the file is opened once and read to its end, whatever its listed length. Replay of the WAL gives a
+    /// relation its length and its pages. Any other file may have been replaced by a longer or a shorter one.
+    pub(crate) fn is_read_whole(&self) -> bool {
+        self.segment.is_none() && self.bytes <= WHOLE_BYTES_MAX
+    }
+
     /// Bytes that are to be read.
     pub(crate) fn left(&self) -> u64 {
         self.reads.iter().map(|range| range.end - range.start).sum()

@@ -2,17 +2,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_backup_archive::Buffer;
-use synapse_backup_catalog::DamagedPage;
+use synapse_backup_catalog::{CutFile, DamagedPage};
 use synapse_wal_client::Dsn;
 use tokio::task::spawn_blocking;
 use tokio_postgres::{Row, Statement};
 
 use crate::Error;
-use crate::batches::{READ_BYTES, Read};
+use crate::batches::Read;
 use crate::beside::Beside;
 use crate::frame::{Contents, Judging, Packed, Suspect, page_number};
 use crate::page::{PAGE_BYTES, Verdict};
-use crate::plan::Planned;
+use crate::plan::{Planned, WHOLE_BYTES_MAX};
 use crate::session::Session;
 
 /// How often pages with a wrong checksum are read again: the server may have been writing them.
@@ -46,6 +46,8 @@ pub(crate) struct Job {
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) reads: Vec<Read>,
+    /// The files that were read whole, with their lengths.
+    pub(crate) lengths: Vec<(u32, u64)>,
     /// Files that do not exist any more.
     pub(crate) gone: Vec<u32>,
     pub(crate) damaged: Vec<DamagedPage>,
@@ -55,8 +57,11 @@ pub(crate) struct Done {
 /// A batch before it is compressed.
 struct Filled {
     contents: Contents,
+    lengths: Vec<(u32, u64)>,
     gone: Vec<u32>,
     suspects: Vec<Suspect>,
+    /// Files that are not whole by their contents, which are not added yet. The server may have been writing them.
+    cut: Vec<(Read, Vec<u8>)>,
 }
 
 impl Reader {
@@ -75,22 +80,23 @@ impl Reader {
         })
         .await;
         if !left.is_empty() {
-            let wanted = left
-                .iter()
-                .map(|read| (job.path(read.file), read.at, u64::from(read.bytes)));
-            let rows = self.rows(wanted).await?;
+            let rows = self.rows(left.iter().map(|read| job.wanted(read))).await?;
             (_, filled) = with(job, left, move |job, left| filled.with_rows(job, left, &rows)).await;
         }
+        let (filled, mut damaged) = self.read_again(job, filled).await?;
         let Filled {
             mut contents,
+            lengths,
             gone,
             suspects,
+            ..
         } = filled;
-        let damaged = self.look_again(job, suspects, &mut contents).await?;
+        damaged.extend(self.look_again(job, suspects, &mut contents).await?);
         let level = job.level;
         let packed = blocking(move || contents.pack(level)).await;
         Ok(Done {
             reads,
+            lengths,
             gone,
             damaged,
             packed,
@@ -112,6 +118,30 @@ impl Reader {
             .query(&self.read, &[&paths, &places, &lengths])
             .await;
         rows.map_err(Error::server("read files"))
+    }
+
+    /// Reads files again until they are whole or gone. Those that stay cut are kept as they are, and are damaged.
+    async fn read_again(&self, job: &Job, mut filled: Filled) -> Result<(Filled, Vec<DamagedPage>), Error> {
+        for _ in 0..REREADS_MAX {
+            if filled.cut.is_empty() {
+                break;
+            }
+            tokio::time::sleep(REREAD_DELAY).await;
+            let reads = Vec::from_iter(filled.cut.drain(..).map(|(read, _)| read));
+            let rows = self.rows(reads.iter().map(|read| job.wanted(read))).await?;
+            filled = filled.with_rows(job, &reads, &rows);
+        }
+        let mut damaged = Vec::new();
+        for (read, bytes) in std::mem::take(&mut filled.cut) {
+            let path = job.path(read.file).to_owned();
+            tracing::error!(
+                file = path,
+                "a file is not whole, and the server would not start with it"
+            );
+            filled.keep(job, read, &bytes);
+            damaged.push(DamagedPage { path, page: 0 });
+        }
+        Ok((filled, damaged))
     }
 
     /// Reads pages again until their checksum is right or they are gone. Those that stay wrong are damaged.
@@ -155,6 +185,15 @@ impl Job {
         &self.files[file as usize].path
     }
 
+    /// The path, the offset, and the most bytes that are read.
+    fn wanted(&self, read: &Read) -> (&str, u64, u64) {
+        let file = &self.files[read.file as usize];
+        match file.is_read_whole() {
+            true => (&file.path, 0, WHOLE_BYTES_MAX),
+            false => (&file.path, read.at, u64::from(read.bytes)),
+        }
+    }
+
     fn is_wrong(&self, file: &Planned, at: u64, page: &[u8]) -> bool {
         let verdict = self.judging.map(|judging| judging.judge(file, at, page));
         verdict == Some(Verdict::Wrong)
@@ -165,17 +204,20 @@ impl Filled {
     fn new() -> Filled {
         Filled {
             contents: Contents::new(),
+            lengths: Vec::new(),
             gone: Vec::new(),
             suspects: Vec::new(),
+            cut: Vec::new(),
         }
     }
 
     /// Reads what it can from the data directory. Returns the reads that are left to the server.
     fn beside(job: &Job, beside: &Beside, reads: &[Read]) -> (Filled, Vec<Read>) {
         let mut filled = Filled::new();
-        let mut buffer = Buffer::new(READ_BYTES);
+        let room = |read: &Read| usize::try_from(job.wanted(read).2).expect("at most WHOLE_BYTES_MAX");
+        let mut buffer = Buffer::new(reads.iter().map(room).max().unwrap_or(0));
         let left = reads.iter().filter(|read| {
-            let bytes = beside.read(job.path(read.file), read.at, &mut buffer[..read.bytes as usize]);
+            let bytes = beside.read(job.path(read.file), read.at, &mut buffer[..room(read)]);
             bytes.map(|bytes| filled.add(job, **read, bytes)).is_err()
         });
         let left = left.copied().collect();
@@ -195,6 +237,17 @@ impl Filled {
 
     fn add(&mut self, job: &Job, read: Read, bytes: &[u8]) {
         let file = &job.files[read.file as usize];
+        match file.is_read_whole() && CutFile::find(&file.path, bytes).is_some() {
+            true => self.cut.push((read, bytes.to_vec())),
+            false => self.keep(job, read, bytes),
+        }
+    }
+
+    fn keep(&mut self, job: &Job, read: Read, bytes: &[u8]) {
+        let file = &job.files[read.file as usize];
+        if file.is_read_whole() {
+            self.lengths.push((read.file, bytes.len() as u64));
+        }
         let is_wrong = |at: u64, page: &[u8]| job.is_wrong(file, at, page);
         self.suspects.extend(self.contents.add(read, bytes, is_wrong));
     }

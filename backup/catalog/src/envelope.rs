@@ -6,8 +6,9 @@ use zstd::zstd_safe::CParameter;
 
 use crate::Error;
 
-/// The uncompressed size of a frame; the last frame of an object may be smaller. It is small enough that one record
-/// can be read without the whole segment, and large enough that compression loses nothing.
+/// The uncompressed size of a frame; the last frame of an object may be smaller, and one with a whole file of a backup
+/// larger. It is small enough that one record can be read without the whole segment, and large enough that compression
+/// loses nothing.
 pub const FRAME_BYTES: usize = 1 << 20;
 
 /// The default compression level of zstd. On WAL of pgbench and of bulk loads, and on their tables, level 3 takes 1.7

@@ -28,6 +28,7 @@ mod object;
 mod point;
 
 mod coverage;
+mod cut;
 mod envelope;
 mod lineage;
 mod manifest;
@@ -39,6 +40,7 @@ pub mod wal;
 
 pub use blocks::{BlocksOf, ChangedBlocks, ForkId};
 pub use coverage::{Coverage, Held, Stretch};
+pub use cut::CutFile;
 pub use envelope::{Compressed, FRAME_BYTES, Footer, LEVEL_DEFAULT, compress, decompress};
 pub use error::Error;
 pub use id::{BackupId, Identity, InvalidBackupId};

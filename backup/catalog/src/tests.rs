@@ -2,6 +2,7 @@
 
 mod blocks;
 mod coverage;
+mod cut;
 mod envelope;
 mod manifest;
 mod names;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use synapse_backup_archive::{self as archive, Archive};
+use synapse_backup_archive::{self as archive, Archive, cut_files};
 use synapse_backup_catalog::target::{Ended, Landmark, Outcome, Search, Stop, Target};
-use synapse_backup_catalog::{BackupId, Coverage, Heard, Manifest, Object, Stretch};
+use synapse_backup_catalog::{BackupId, Coverage, CutFile, Heard, Manifest, Object, Stretch};
 use synapse_backup_store as store;
 use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
 use synapse_wal_xlog::TimelineHistory;
@@ -25,6 +25,8 @@ pub(crate) struct Choice {
     pub(crate) manifest: Manifest,
     pub(crate) history: TimelineHistory,
     pub(crate) stop: Stop,
+    /// The end of the target's record. A server that pauses may stop before it.
+    pub(crate) target_end: Lsn,
     /// The last transaction that is recovered, unless it is older than the backup.
     pub(crate) transaction: Option<Ended>,
     /// The last transaction that is not recovered although it ended before the target time.
@@ -48,13 +50,45 @@ pub(crate) async fn settled<T>(act: impl AsyncFn() -> Result<T>) -> Result<T> {
     act().await
 }
 
-/// Finds the newest backup from which the target can be reached.
-pub(crate) async fn choose(archive: &Archive, options: &Options) -> Result<Choice> {
+/// Finds the newest backup from which the target can be reached and a server starts. If each has a file that is not
+/// whole, it returns the newest with these files: their rows are still to be had.
+pub(crate) async fn choose_whole(archive: &Archive, options: &Options) -> Result<(Choice, Vec<CutFile>)> {
+    let newest = choose(archive, options, None).await?;
+    let cut = cut_in(archive, &newest.manifest).await?;
+    let mut before = newest.manifest.id;
+    while !cut.is_empty() {
+        let older = match choose(archive, options, Some(before)).await {
+            // An older backup may lead to a gap in the WAL, or along another timeline.
+            Ok(older) if older.target_end == newest.target_end && older.history == newest.history => older,
+            Err(error @ Error::Archive(_)) => return Err(error),
+            Ok(_) | Err(_) => break,
+        };
+        if cut_in(archive, &older.manifest).await?.is_empty() {
+            return Ok((older, Vec::new()));
+        }
+        before = older.manifest.id;
+    }
+    Ok((newest, cut))
+}
+
+async fn cut_in(archive: &Archive, manifest: &Manifest) -> Result<Vec<CutFile>> {
+    match cut_files(archive, manifest).await {
+        Err(archive::Error::Object { source, .. }) => Err(Error::Frame {
+            backup: manifest.id,
+            source,
+        }),
+        found => Ok(found?),
+    }
+}
+
+/// Finds the newest backup from which the target can be reached, among those that are older than `before`.
+pub(crate) async fn choose(archive: &Archive, options: &Options, before: Option<BackupId>) -> Result<Choice> {
     let coverage = archive.coverage().await?;
     let timelines = timelines(archive, &coverage).await?;
     let line = line(archive, &coverage, &timelines, options).await?;
     let mut backups = archive.backups().await?;
     backups.retain(|backup| options.backup.is_none_or(|wanted| wanted == *backup));
+    backups.retain(|backup| before.is_none_or(|before| *backup < before));
     let mut refused = None;
     for backup in backups.into_iter().rev() {
         if began_too_late(backup, &options.target) && refused.is_some() {
@@ -80,6 +114,7 @@ pub(crate) async fn choose(archive: &Archive, options: &Options) -> Result<Choic
         let route = Route::new(archive, &coverage, &history);
         match attempt(route, &manifest, &options.target, line.as_ref()).await? {
             Ok(stop) => {
+                let target_end = stop.end;
                 let stop = match options.action {
                     Action::Pause => readable(route, &manifest, stop).await?,
                     Action::Promote | Action::Shutdown => stop,
@@ -94,6 +129,7 @@ pub(crate) async fn choose(archive: &Archive, options: &Options) -> Result<Choic
                     manifest,
                     history,
                     stop,
+                    target_end,
                     transaction,
                     left_out,
                     gap,

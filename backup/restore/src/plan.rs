@@ -50,6 +50,8 @@ pub struct Plan {
     /// A gap in the archived WAL, with more WAL after it. The latest state that can be
     /// restored is the one before the gap.
     pub gap: Option<String>,
+    /// Files of the backup with which no server starts, and what to do. No other backup reaches the target then.
+    pub damaged: Vec<String>,
     /// Databases that are not restored; the server still lists them.
     pub left_out: Vec<String>,
     /// The tablespaces and their directories.
@@ -123,6 +125,9 @@ impl fmt::Display for Plan {
                 f,
                 "MISSING     the WAL from {gap}: what follows it in the archive cannot be recovered from this backup"
             )?;
+        }
+        for file in &self.damaged {
+            writeln!(f, "DAMAGED     {file}")?;
         }
         writeln!(f, "timeline    {}", self.timeline)?;
         writeln!(

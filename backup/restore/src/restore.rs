@@ -10,7 +10,7 @@ use synapse_backup_catalog::{self as catalog, Coverage, Manifest};
 use synapse_wal_types::{Lsn, PgTimestamp};
 use synapse_wal_xlog::{Record, TimelineHistory};
 
-use crate::choose::{Choice, choose, settled};
+use crate::choose::{Choice, choose_whole, settled};
 use crate::directory::{Claim, running, system};
 use crate::disk::Disks;
 use crate::fill::Work;
@@ -76,6 +76,7 @@ impl Restore {
     }
 
     async fn plan_for(archive: &Archive, options: Options) -> Result<Restore> {
+        let (choice, cut) = choose_whole(archive, &options).await?;
         let Choice {
             mut manifest,
             history,
@@ -84,7 +85,8 @@ impl Restore {
             left_out: missed,
             gap,
             coverage,
-        } = choose(archive, &options).await?;
+            ..
+        } = choice;
         check_paths(&manifest)?;
         let left_out = databases::choose(archive, &mut manifest, &options.databases).await?;
         let manifest = Arc::new(manifest);
@@ -116,6 +118,7 @@ impl Restore {
             contents: Contents::of(&options.directory)?,
             settings: conf::settings(&options, archive.store().url(), &stop, timeline),
             left_out,
+            damaged: cut.iter().map(ToString::to_string).collect(),
             gap: gap.map(|gap| format!("{} to {}", gap.start, gap.end)),
             missed: missed.map(|ended| ended.to_string()),
             obstacles: site.obstacles(archive)?.iter().map(Error::to_string).collect(),

@@ -141,10 +141,10 @@ pub async fn restorable(archive: &Archive) -> Result<Vec<(BackupId, Option<Error
             backup: Some(backup),
             ..Options::new(Target::Latest, PathBuf::new())
         };
-        let mut chosen = settled(async || choose(archive, &options).await.map(drop)).await;
+        let mut chosen = settled(async || choose(archive, &options, None).await.map(drop)).await;
         if matches!(chosen, Err(Error::NoTimeline { .. } | Error::Rivals(_))) {
             options.timeline = Timeline::Current;
-            chosen = settled(async || choose(archive, &options).await.map(drop)).await;
+            chosen = settled(async || choose(archive, &options, None).await.map(drop)).await;
         }
         all.push((backup, chosen.err()));
     }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use synapse_backup_catalog::target::{Moment, Target};
 use synapse_backup_restore::{Action, Durability, Options, shell};
@@ -115,6 +115,9 @@ impl Scratch {
             "{}; hint: --scratch names another directory",
             obstacles.join("; ")
         );
+        if let Some(file) = chosen.restore.plan().damaged.first() {
+            bail!("in the backup, {file}; hint: restore it with pitr-restore, and name that server in --from");
+        }
         narrate(&format!("restoring {} into {}", chosen.url, directory.display()));
         let scratch = Scratch(directory.clone());
         chosen.write().await?;

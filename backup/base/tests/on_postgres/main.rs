@@ -9,6 +9,7 @@ mod incremental;
 mod interrupted;
 mod load;
 mod privileges;
+mod replaced;
 mod standby;
 
 use std::path::Path;

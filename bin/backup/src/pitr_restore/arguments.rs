@@ -17,7 +17,7 @@ use synapse_wal_types::{Lsn, Xid};
 #[command(
     name = "pitr-restore",
     version,
-    after_help = "Exit codes: 0 success, 1 the plan has obstacles, 2 usage error, 3 failed, or the target cannot be reached"
+    after_help = "Exit codes: 0 success, 1 the plan has obstacles or a damaged file, 2 usage error, 3 failed, or the target cannot be reached"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]

@@ -37,7 +37,8 @@ async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         arguments.output.print(restore.plan(), || restore.plan().to_string())?;
     }
     if arguments.plan {
-        return Ok(checked(restore.plan().obstacles.is_empty()));
+        let Plan { obstacles, damaged, .. } = restore.plan();
+        return Ok(checked(obstacles.is_empty() && damaged.is_empty()));
     }
     // Missing programs are reported before anything is written.
     let starting = arguments.start.then(|| arguments.starting(archive.identity().major));

@@ -3,6 +3,7 @@
 
 mod commands;
 mod copies;
+mod cut;
 mod golden;
 mod info;
 mod kills;
