@@ -3,8 +3,6 @@ use std::time::Duration;
 use synapse_wal_crc::crc32c;
 
 use crate::Error;
-use crate::batches::Read;
-use crate::frame::Contents;
 use crate::plan::Planned;
 use crate::reading::{Done, Reader};
 use crate::selection::CONTROL;
@@ -20,13 +18,7 @@ const REREAD_DELAY: Duration = Duration::from_millis(5);
 
 /// `pg_control` as a file to be read.
 pub(crate) fn planned() -> Planned {
-    Planned {
-        path: CONTROL.to_owned(),
-        bytes: u64::from(BYTES),
-        segment: None,
-        kept: Vec::new(),
-        reads: std::iter::once(0..u64::from(BYTES)).collect(),
-    }
+    Planned::plain(CONTROL, u64::from(BYTES))
 }
 
 /// Reads `pg_control`, which is the file with this index.
@@ -34,21 +26,8 @@ pub(crate) async fn read(reader: &Reader, file: u32, level: i32) -> Result<Done,
     for _ in 0..READS_MAX {
         let rows = reader.rows([(CONTROL, 0, u64::from(BYTES))].into_iter()).await?;
         let bytes = rows.first().and_then(|row| row.get::<_, Option<&[u8]>>(0));
-        if let Some(bytes) = bytes.filter(|bytes| is_whole(bytes)) {
-            let read = Read {
-                file,
-                at: 0,
-                bytes: BYTES,
-            };
-            let mut contents = Contents::new();
-            contents.add(read, bytes, |_, _| false);
-            return Ok(Done {
-                reads: vec![read],
-                lengths: Vec::new(),
-                gone: Vec::new(),
-                damaged: Vec::new(),
-                packed: contents.pack(level),
-            });
+        if let Some(bytes) = bytes.filter(|bytes| bytes.len() == BYTES as usize && is_whole(bytes)) {
+            return Ok(Done::of(file, bytes, level));
         }
         tokio::time::sleep(REREAD_DELAY).await;
     }

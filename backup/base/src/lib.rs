@@ -31,6 +31,7 @@ mod selection;
 
 mod session;
 
+mod configuration;
 mod listing;
 
 mod changes;

@@ -1,3 +1,4 @@
+use crate::configuration::Outside;
 use crate::selection::{EMPTY, TEMPORARY, select};
 use crate::session::{Cluster, Session};
 use crate::{Error, selection};
@@ -62,5 +63,11 @@ impl Listing {
         let mut files = select(files, |file| &file.path);
         files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(Listing { directories, files })
+    }
+
+    /// The server does not use a file in its data directory that has the name of one outside. A restored server would.
+    pub(crate) fn without(mut self, outside: &[Outside]) -> Listing {
+        self.files.retain(|file| outside.iter().all(|it| it.path != file.path));
+        self
     }
 }

@@ -40,6 +40,9 @@ pub struct Options {
     pub pack_bytes: u64,
     /// Whether files are read over SQL even where the data directory could be read directly.
     pub over_sql: bool,
+    /// The query for configuration files outside of the data directory. A role that may not read the server's files
+    /// can call a function that returns what the default does.
+    pub configuration: &'static str,
 }
 
 impl Default for Options {
@@ -51,6 +54,7 @@ impl Default for Options {
             level: LEVEL_DEFAULT,
             pack_bytes: PACK_BYTES_DEFAULT,
             over_sql: false,
+            configuration: crate::configuration::READ,
         }
     }
 }

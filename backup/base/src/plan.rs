@@ -67,6 +67,17 @@ pub(crate) struct Planned {
 }
 
 impl Planned {
+    /// A file that belongs to no relation.
+    pub(crate) fn plain(path: &str, bytes: u64) -> Planned {
+        Planned {
+            path: path.to_owned(),
+            bytes,
+            segment: None,
+            kept: Vec::new(),
+            reads: whole(bytes),
+        }
+    }
+
     /// Whether the file is opened once and read to its end, whatever its listed length. Replay of the WAL gives a
     /// relation its length and its pages. Any other file may have been replaced by a longer or a shorter one.
     pub(crate) fn is_read_whole(&self) -> bool {

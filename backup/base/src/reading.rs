@@ -64,6 +64,26 @@ struct Filled {
     cut: Vec<(Read, Vec<u8>)>,
 }
 
+impl Done {
+    /// A file that is known in full, and was planned with this length.
+    pub(crate) fn of(file: u32, bytes: &[u8], level: i32) -> Done {
+        let read = Read {
+            file,
+            at: 0,
+            bytes: u32::try_from(bytes.len()).expect("a value of the server has less than a gigabyte"),
+        };
+        let mut contents = Contents::new();
+        contents.add(read, bytes, |_, _| false);
+        Done {
+            reads: vec![read],
+            lengths: Vec::new(),
+            gone: Vec::new(),
+            damaged: Vec::new(),
+            packed: contents.pack(level),
+        }
+    }
+}
+
 impl Reader {
     pub(crate) async fn connect(dsn: &Dsn) -> Result<Reader, Error> {
         let session = Session::connect(dsn).await?;

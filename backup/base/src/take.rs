@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::batches::Batches;
 use crate::beside::Beside;
+use crate::configuration::{self, Outside};
 use crate::frame::Judging;
 use crate::listing::Listing;
 use crate::packing::{Packing, Totals};
@@ -59,9 +60,15 @@ pub async fn take(
     if let (Kind::Incremental, Some(why)) = (options.kind, &full) {
         return Err(Error::NotIncremental { why: why.clone() });
     }
-    let listing = Listing::read(&session, &cluster).await?;
+    let outside = configuration::read(&session, options.configuration).await?;
+    let listing = Listing::read(&session, &cluster).await?.without(&outside);
     let mut files = plan(listing.files, &sources, cluster.segment_blocks, &frames);
     drop(sources);
+    files.extend(
+        outside
+            .iter()
+            .map(|it| Planned::plain(&it.path, it.contents.len() as u64)),
+    );
     files.push(control::planned());
 
     let draft = Manifest {
@@ -81,7 +88,7 @@ pub async fn take(
         &mut files,
     );
     let job = job(&session, &cluster, &began, options, files).await?;
-    let (manifest, totals) = copy(dsn, options.jobs.max(1), job, packing).await?;
+    let (manifest, totals) = copy(dsn, options.jobs.max(1), job, &outside, packing).await?;
     let ended = session.end(&cluster, &began).await?;
     let manifest = Manifest {
         stop: ended.stop,
@@ -163,19 +170,25 @@ fn draft(cluster: &Cluster, began: &Began) -> Manifest {
     }
 }
 
-/// Reads all files in several sessions, and packs what they return. `pg_control` is the last file, and is read after
-/// all others.
-async fn copy(dsn: &Dsn, jobs: usize, job: Job, mut packing: Packing<'_>) -> Result<(Manifest, Totals), Error> {
+/// Reads all files in several sessions, and packs what they return. The last files are those of `outside`, and then
+/// `pg_control`, which is read after all others.
+async fn copy(
+    dsn: &Dsn,
+    jobs: usize,
+    job: Job,
+    outside: &[Outside],
+    mut packing: Packing<'_>,
+) -> Result<(Manifest, Totals), Error> {
     let mut readers = Vec::with_capacity(jobs);
     for _ in 0..jobs {
         readers.push(Arc::new(Reader::connect(dsn).await?));
     }
-    let last = job.files.len() - 1;
+    let listed = job.files.len() - outside.len() - 1;
     let job = Arc::new(job);
     // Closing a pack waits for the disk. Through this channel the readers go on meanwhile.
     let (to, mut from) = mpsc::channel::<Result<Done, Error>>(jobs * BATCHES_PER_SESSION);
     let read = async {
-        let batches = Batches::of(job.files.get(..last).unwrap_or_default());
+        let batches = Batches::of(job.files.get(..listed).unwrap_or_default());
         let tasks = batches.enumerate().map(|(index, batch)| {
             let (reader, job) = (Arc::clone(&readers[index % jobs]), Arc::clone(&job));
             async move { reader.take(&job, batch).await }
@@ -199,7 +212,11 @@ async fn copy(dsn: &Dsn, jobs: usize, job: Job, mut packing: Packing<'_>) -> Res
     };
     let ((), packing) = tokio::join!(read, pack);
     let mut packing = packing?;
-    let index = u32::try_from(last).expect("fewer than four billion files");
+    let mut index = u32::try_from(listed).expect("fewer than four billion files");
+    for file in outside {
+        packing.add(Done::of(index, &file.contents, job.level)).await?;
+        index += 1;
+    }
     packing.add(control::read(&readers[0], index, job.level).await?).await?;
     packing.finish().await
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use synapse_backup_catalog::Manifest;
 use synapse_backup_catalog::target::{Stop, Target};
 use synapse_backup_store::StoreUrl;
 use synapse_wal_types::TimelineId;
@@ -29,8 +30,14 @@ const RELIEVED: [(&str, &str); 4] = [
     ("cron.launch_active_jobs", "off"),
 ];
 
-/// Minimal configuration files. A server does not start without these files. Debian keeps them outside of the data
-/// directory, so that they are not in the backup.
+/// The configuration files that a backup lacks. They were outside of the data directory, and it could not read them.
+pub(crate) fn lacking(manifest: &Manifest) -> Vec<&'static str> {
+    let lacks = |name: &&str| manifest.files.iter().all(|file| file.path != *name);
+    let all = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"];
+    all.into_iter().filter(lacks).collect()
+}
+
+/// Minimal configuration files, for those that are [`lacking`]. A server does not start without them.
 pub(crate) fn minimal(directory: &Path) -> Result<[(&'static str, String); 3]> {
     let control = Control::read(&directory.join(CONTROL_UNFINISHED))?;
     let had = control

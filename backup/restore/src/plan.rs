@@ -52,6 +52,8 @@ pub struct Plan {
     pub gap: Option<String>,
     /// Files of the backup with which no server starts, and what to do. No other backup reaches the target then.
     pub damaged: Vec<String>,
+    /// Configuration files that the backup lacks. The server gets minimal ones.
+    pub lacks_configuration: Vec<&'static str>,
     /// Databases that are not restored; the server still lists them.
     pub left_out: Vec<String>,
     /// The tablespaces and their directories.
@@ -104,15 +106,9 @@ impl Plan {
             "WARNING: the archive lacks the WAL from {gap}: later commits are NOT in this restore"
         ))
     }
-}
 
-impl fmt::Display for Plan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "backup      {}, which ended at {}", self.backup, self.backup_time)?;
-        writeln!(f, "stops       {} ({})", self.landmark, self.end)?;
-        if let Some(transaction) = &self.last_transaction {
-            writeln!(f, "includes    {transaction}")?;
-        }
+    /// What the restored server lacks.
+    fn write_flaws(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(missed) = &self.missed {
             writeln!(
                 f,
@@ -126,9 +122,29 @@ impl fmt::Display for Plan {
                 "MISSING     the WAL from {gap}: what follows it in the archive cannot be recovered from this backup"
             )?;
         }
+        if !self.lacks_configuration.is_empty() {
+            writeln!(
+                f,
+                "MISSING     {}: not in the backup. The server gets default settings, and rules that let every role log in from \
+                 this machine; hint: put the original's rules and settings into the data directory before clients connect",
+                self.lacks_configuration.join(", ")
+            )?;
+        }
         for file in &self.damaged {
             writeln!(f, "DAMAGED     {file}")?;
         }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "backup      {}, which ended at {}", self.backup, self.backup_time)?;
+        writeln!(f, "stops       {} ({})", self.landmark, self.end)?;
+        if let Some(transaction) = &self.last_transaction {
+            writeln!(f, "includes    {transaction}")?;
+        }
+        self.write_flaws(f)?;
         writeln!(f, "timeline    {}", self.timeline)?;
         writeln!(
             f,

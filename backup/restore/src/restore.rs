@@ -118,6 +118,7 @@ impl Restore {
             contents: Contents::of(&options.directory)?,
             settings: conf::settings(&options, archive.store().url(), &stop, timeline),
             left_out,
+            lacks_configuration: conf::lacking(&manifest),
             damaged: cut.iter().map(ToString::to_string).collect(),
             gap: gap.map(|gap| format!("{} to {}", gap.start, gap.end)),
             missed: missed.map(|ended| ended.to_string()),

@@ -126,7 +126,8 @@ impl Scratch {
         std::os::unix::fs::chown(&rules, Some(owner.uid()), Some(owner.gid()))?;
         let [socket, rules] = [&directory, &rules].map(|path| shell(&path.display().to_string()));
         let alone = format!(
-            "-p {PORT} -k {socket} -c listen_addresses='' -c hba_file={rules} -c hot_standby=on -c ssl=off -c shared_buffers=128MB -c huge_pages=off"
+            "-p {PORT} -k {socket} -c listen_addresses='' -c hba_file={rules} -c hot_standby=on -c ssl=off -c logging_collector=off \
+             -c shared_buffers=128MB -c huge_pages=off"
         );
         chosen.start(&directory, alone, login.0).await?;
         let client = scratch.connect(login).await?;

@@ -111,6 +111,7 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
         } else {
             kind
         },
+        configuration: "SELECT * FROM synapse.configuration_files()",
         ..Options::default()
     };
     let progress = |now| backups.advance(now);

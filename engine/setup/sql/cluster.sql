@@ -84,6 +84,18 @@ AS $$
      ORDER BY 1
 $$;
 
+-- For base backups. The daemon's role may read no other file outside of the data directory.
+CREATE OR REPLACE FUNCTION synapse.configuration_files(OUT hba bytea, OUT ident bytea, OUT settings text[])
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT pg_read_binary_file(current_setting('hba_file'), 0, 16777216, true),
+           pg_read_binary_file(current_setting('ident_file'), 0, 16777216, true),
+           ARRAY(SELECT word FROM pg_file_settings, unnest(ARRAY[name, setting]) WITH ORDINALITY AS words (word, place)
+                  WHERE name IS NOT NULL AND sourcefile <> current_setting('data_directory') || '/postgresql.auto.conf'
+                  ORDER BY seqno, place)
+$$;
+REVOKE ALL ON FUNCTION synapse.configuration_files() FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION synapse.check_quorum() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

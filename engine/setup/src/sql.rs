@@ -198,6 +198,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings, \
     synapse.all_oids, synapse.take_oids, synapse.is_importing, \
     synapse.end_own_writes, synapse.cell_settings, synapse.file_settings, synapse.plan_setting, synapse.end_settings, \
+    synapse.configuration_files, \
     synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 
 /// All that only a superuser can create, but for the publication.

@@ -55,7 +55,11 @@ pub(super) async fn run(
     let owner = std::fs::metadata(&directory)?;
     std::os::unix::fs::chown(&host_based, Some(owner.uid()), Some(owner.gid()))?;
     let [socket, host_based] = [&directory, &host_based].map(|path| shell(&path.display().to_string()));
-    let alone = format!("-p {PORT} -k {socket} -c listen_addresses='' -c hba_file={host_based}");
+    // The original's key, log directory and memory may not be there for this server.
+    let alone = format!(
+        "-p {PORT} -k {socket} -c listen_addresses='' -c hba_file={host_based} -c ssl=off -c logging_collector=off \
+         -c shared_buffers=128MB -c huge_pages=off"
+    );
     let reached = restore.start(&starting(bin.clone(), &directory, alone), &|_| {}).await;
     let checked = match &reached {
         Ok(_) => check(&bin, &directory).await,

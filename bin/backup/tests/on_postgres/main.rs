@@ -8,6 +8,7 @@ mod golden;
 mod info;
 mod kills;
 mod lives;
+mod outside;
 mod page;
 mod splits;
 mod surface;
