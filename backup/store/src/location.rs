@@ -60,6 +60,18 @@ impl StoreUrl {
         &self.0
     }
 
+    /// The store in a folder of this one.
+    #[must_use]
+    pub fn below(&self, folder: &str) -> StoreUrl {
+        StoreUrl(match &self.0 {
+            Place::Directory(root) => Place::Directory(root.join(folder)),
+            Place::Bucket(bucket) => Place::Bucket(Bucket {
+                prefix: format!("{}/{folder}", bucket.prefix).trim_start_matches('/').to_owned(),
+                ..bucket.clone()
+            }),
+        })
+    }
+
     /// The directory, if the store is one.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {

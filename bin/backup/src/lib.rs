@@ -1,5 +1,6 @@
 //! What `wal-archive` and `pitr-restore` share: how they find the archive, and how they start a restored server.
 
+mod folders;
 mod place;
 
 use std::path::{Path, PathBuf};
@@ -8,6 +9,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use synapse_backup_restore::Starting;
 
+pub use folders::Folder;
 pub use place::Place;
 
 /// Finds the directory with the programs of a server of this major version. It looks in the directory `named`, where

@@ -4,10 +4,12 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use clap::Args;
-use synapse_backup_archive::Archive;
+use synapse_backup_archive::{Archive, Error};
 use synapse_backup_restore::command;
 use synapse_backup_store::{KeyFile, Options, Store, StoreUrl};
 use synapse_wal_types::Bytes;
+
+use crate::folders::{Folder, name_one};
 
 /// Where the archive is, and how it is read.
 #[derive(Args, Clone, Debug)]
@@ -49,9 +51,27 @@ impl Place {
     /// Opens the archive, which must exist.
     ///
     /// # Errors
-    /// As [`Self::open`], and when the store holds no archive.
+    /// As [`Self::open`], and when the store holds no archive. The error lists those in its folders.
     pub async fn archive(&self) -> anyhow::Result<Archive> {
-        Ok(Archive::open(self.open().await?).await?)
+        let opened = Archive::open(self.open().await?).await;
+        if let Err(Error::NoArchive { .. }) = opened
+            && let folders @ [_, ..] = &self.folders().await?[..]
+        {
+            return Err(name_one(&self.store, folders));
+        }
+        Ok(opened?)
+    }
+
+    /// The archives of nodes, if this is the store of a cluster and no archive itself.
+    ///
+    /// # Errors
+    /// As [`Self::open`] and [`Folder::all`].
+    pub async fn folders(&self) -> anyhow::Result<Vec<Folder>> {
+        let store = self.open().await?;
+        match Archive::open(store.clone()).await {
+            Err(Error::NoArchive { .. }) => Folder::all(&store).await,
+            opened => Ok(opened.map(|_| Vec::new())?),
+        }
     }
 
     /// The same options for another archive, with the same key.

@@ -57,6 +57,17 @@ fn what_names_no_store_is_refused() {
 }
 
 #[test]
+fn a_folder_comes_after_the_prefix_and_before_the_parameters() {
+    for (store, folder) in [
+        ("/srv/a/", "/srv/a/n1-7"),
+        ("s3://bucket", "s3://bucket/n1-7"),
+        ("s3://bucket/a/?region=eu", "s3://bucket/a/n1-7?region=eu"),
+    ] {
+        assert_eq!(parse(store).unwrap().below("n1-7"), parse(folder).unwrap());
+    }
+}
+
+#[test]
 fn a_secret_in_a_url_is_refused_and_not_repeated() {
     for text in [
         "s3://AKIA:hunter2@bucket/a",

@@ -7,7 +7,7 @@ use synapse_backup_catalog::target::{Moment, Side, Target};
 use synapse_backup_catalog::{BackupId, LEVEL_DEFAULT};
 use synapse_backup_restore::{Action, Duties, Existing, Options, Relocation, Starting, Timeline, command, unarchived};
 use synapse_backup_store::StoreUrl;
-use synapse_bin_backup::{Place, server_programs, starting};
+use synapse_bin_backup::{Folder, Place, server_programs, starting};
 use synapse_bin_console::{Output, narrate};
 use synapse_wal_types::{Lsn, Xid};
 
@@ -130,6 +130,23 @@ impl Targets {
 }
 
 impl Arguments {
+    /// Turns the store of a cluster into the archive of one of its nodes, if it is certain which.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub(crate) async fn find_folder(&mut self) -> anyhow::Result<()> {
+        let all = self.place.folders().await?;
+        if let Some(folder) = Folder::to_restore(&all, self.target.target_time) {
+            self.place.store = folder.url(&self.place.store);
+            narrate(&format!(
+                "using the archive {}, of {}",
+                self.place.store,
+                folder.owner()
+            ));
+        }
+        Ok(())
+    }
+
     /// Turns `--target-point` into that point's name in the WAL.
     ///
     /// # Errors
@@ -156,7 +173,9 @@ impl Arguments {
     /// When the server's programs are not on this machine.
     pub(crate) fn starting(&self, major: u32) -> anyhow::Result<Starting> {
         let bin = server_programs(self.pg_bin.as_deref(), major)?;
-        Ok(starting(bin, &self.pgdata, self.server_options.clone()))
+        // The server is started from another directory.
+        let pgdata = std::path::absolute(&self.pgdata)?;
+        Ok(starting(bin, &pgdata, self.server_options.clone()))
     }
 
     /// Checks the archive into which the restored server is to write its own WAL.

@@ -27,6 +27,7 @@ struct Recovered<'r> {
 }
 
 async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
+    arguments.find_folder().await?;
     let archive = arguments.place.archive().await?;
     arguments.find_point(&archive).await?;
     arguments.check_own_archive().await?;

@@ -2,12 +2,12 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::Object;
 use synapse_backup_restore::{Window, lineage, windows};
 use synapse_bin_backup::{Place, checked};
-use synapse_bin_console::Output;
+use synapse_bin_console::{Output, explain};
 use synapse_wal_types::PgTimestamp;
 
 use crate::list::{moment, of_window};
@@ -17,7 +17,7 @@ const WAL_LATE: Duration = Duration::from_secs(60 * 60);
 /// How recent a refusal must be to count. If `archive_command` fails, a server tries again every minute.
 const REFUSED_LATELY: Duration = Duration::from_secs(10 * 60);
 
-/// Says from when to when the cluster can be restored.
+/// Says from when to when the server can be restored. For the store of a cluster it does so for each node.
 #[derive(Args)]
 pub(crate) struct Info {
     #[command(flatten)]
@@ -30,9 +30,41 @@ pub(crate) struct Info {
     max_backup_age: Option<Duration>,
 }
 
+/// What is said of one archive.
+struct Described {
+    data: Value,
+    text: String,
+    is_well: bool,
+}
+
 impl Info {
     pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        let archive = self.place.archive().await?;
+        let folders = self.place.folders().await?;
+        if folders.is_empty() {
+            let Described { data, text, is_well } = self.describe(&self.place).await?;
+            output.print(&data, || text)?;
+            return Ok(checked(is_well));
+        }
+        let mut all = Vec::new();
+        for folder in folders {
+            let place = self.place.at(&folder.url(&self.place.store));
+            // An operator may have deleted the folder of an old node.
+            let mut one = self.describe(&place).await.unwrap_or_else(|error| Described {
+                data: json!({ "problems": [explain(&error)] }),
+                text: format!("WRONG: {}\n", explain(&error)),
+                is_well: false,
+            });
+            one.data["store"] = place.store.to_string().into();
+            one.text = format!("{}\n{}", folder.owner(), one.text);
+            all.push(one);
+        }
+        let data = json!({ "archives": Vec::from_iter(all.iter().map(|it| &it.data)) });
+        output.print(&data, || Vec::from_iter(all.iter().map(|it| &*it.text)).join("\n"))?;
+        Ok(checked(all.iter().all(|it| it.is_well)))
+    }
+
+    async fn describe(&self, place: &Place) -> anyhow::Result<Described> {
+        let archive = place.archive().await?;
         let windows = windows(&archive).await?;
         // Windows of servers that the cluster has abandoned do not say whether it is backed up now.
         let usable = || windows.iter().filter(|window| window.until.is_some() && window.lives);
@@ -52,28 +84,29 @@ impl Info {
             "wal_age_seconds": wal_age.map(|age| age.as_secs()), "backup_age_seconds": backup_age.map(|age| age.as_secs()),
             "gaps": usable().filter(|window| window.gap.is_some()).map(of_window).collect::<Vec<_>>(), "problems": wrong,
         });
-        output.print(&data, || {
-            let mut text = format!(
-                "cluster {}, PostgreSQL {}, in {}\n",
-                identity.system, identity.major, self.place.store
+        let mut text = format!(
+            "cluster {}, PostgreSQL {}, in {}\n",
+            identity.system, identity.major, place.store
+        );
+        let until = until.map_or_else(String::new, moment);
+        if let Some(first) = first {
+            text += &format!("restorable from {} to {until}\n", moment(first.from));
+        }
+        for (window, gap) in usable().filter_map(|window| Some((window, window.gap?))) {
+            text += &format!(
+                "GAP: WAL is missing from {} to {}: backup {} leads no further than to {}\n",
+                gap.start,
+                gap.end,
+                window.backup,
+                window.until.map_or_else(String::new, moment)
             );
-            let until = until.map_or_else(String::new, moment);
-            if let Some(first) = first {
-                text += &format!("restorable from {} to {until}\n", moment(first.from));
-            }
-            for (window, gap) in usable().filter_map(|window| Some((window, window.gap?))) {
-                text += &format!(
-                    "GAP: WAL is missing from {} to {}: backup {} leads no further than to {}\n",
-                    gap.start,
-                    gap.end,
-                    window.backup,
-                    window.until.map_or_else(String::new, moment)
-                );
-            }
-            wrong.iter().for_each(|wrong| text += &format!("WRONG: {wrong}\n"));
-            text
-        })?;
-        Ok(checked(wrong.is_empty()))
+        }
+        wrong.iter().for_each(|wrong| text += &format!("WRONG: {wrong}\n"));
+        Ok(Described {
+            data,
+            text,
+            is_well: wrong.is_empty(),
+        })
     }
 
     fn too_old(&self, wal: Option<Duration>, backup: Option<Duration>) -> Vec<String> {

@@ -4,6 +4,7 @@
 mod commands;
 mod copies;
 mod cut;
+mod folders;
 mod golden;
 mod info;
 mod kills;
