@@ -24,6 +24,7 @@
 mod all_cells;
 mod apply;
 mod archives;
+mod archiving;
 mod cells;
 mod draft;
 mod import;

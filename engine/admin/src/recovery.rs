@@ -22,6 +22,7 @@ use synapse_shard_cells::commit_stored;
 use synapse_wal_client::{Dsn, Endpoint};
 
 use crate::archives::Chosen;
+use crate::archiving::still_written;
 use crate::meeting::Meeting;
 use crate::rejoin::Rejoin;
 use crate::server::{ROLE, connect};
@@ -51,6 +52,8 @@ pub struct Recovery {
     directory: PathBuf,
     cell: CellName,
     company: Company,
+    /// The obstacle that the old cluster still runs.
+    old_cluster: Option<String>,
 }
 
 enum Company {
@@ -109,13 +112,24 @@ impl Recovery {
             },
         };
         chosen.programs()?;
-        Ok(Recovery {
+        let mut recovery = Recovery {
             archives,
             chosen,
             directory,
             cell,
             company,
-        })
+            old_cluster: None,
+        };
+        // The cluster has removed the nodes of a lost cell. When a command is run again, other cells may be back already.
+        if !matches!(recovery.company, Company::Others(_)) && recovery.written().is_none() {
+            recovery.old_cluster = still_written(&recovery.archives).await?.map(|url| {
+                format!(
+                    "the cluster still archives into {url}, and applications could write to both; hint: stop all its daemons \
+                     and servers, or rehearse beside it with another --cluster, --archive and --base-port"
+                )
+            });
+        }
+        Ok(recovery)
     }
 
     /// What would be restored.
@@ -130,7 +144,7 @@ impl Recovery {
         Shown { own, cells, alone }
     }
 
-    /// How many things on this machine are in its way.
+    /// How many things are in its way.
     #[must_use]
     pub fn obstacles(&self) -> usize {
         self.own_plan().obstacles.len()
@@ -148,6 +162,7 @@ impl Recovery {
                 self.directory.display()
             );
         }
+        plan.obstacles.extend(self.old_cluster.clone());
         plan
     }
 
@@ -174,6 +189,9 @@ impl Recovery {
     async fn write(&self) -> anyhow::Result<Secret> {
         if let Some(secret) = self.written() {
             return Ok(secret);
+        }
+        if let Some(obstacle) = &self.old_cluster {
+            bail!("{obstacle}");
         }
         self.chosen.write().await?;
         let (mark, secret, mut open) = (self.mark(), Secret::random(), std::fs::File::options());
