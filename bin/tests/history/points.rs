@@ -114,6 +114,7 @@ async fn to_moments(stage: &Stage, settings: &Settings, began: SystemTime) -> Ve
             "app.accounts",
             "--where",
             "true",
+            "--overwrite",
             "--confirm",
             "--at",
             &at,

@@ -60,7 +60,7 @@ says 'leave out --changed-until' back note --at "$before" --where true --dsn "$(
 for other in 'aid IN (SELECT min(aid) FROM note)' 'is_priced(aid)'; do
   soon says 'can look at no other row' back note --at "$before" --where "$other" --dsn "$(endpoint 1)"
 done
-soon says '1200 old rows*400 were updated, 400 were inserted' back note --at "$before" --where true --dsn "$(endpoint 2)" --confirm
+soon says '1200 old rows*400 were updated, 400 were inserted' back note --at "$before" --where true --dsn "$(endpoint 2)" --overwrite --confirm
 is "$good" notes
 
 # lose_with_moves N OTHER CELL OTHER_CELL OUT IN: the transfers rest, so what is lost is only the moves.

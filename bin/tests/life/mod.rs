@@ -35,10 +35,12 @@ fn weed() -> String {
 
 fn tell(base_port: u16, stories: &[&str]) {
     let fetch = Path::new(env!("CARGO_BIN_EXE_synapsed")).with_file_name("wal-archive");
+    let restore = fetch.with_file_name("pitr-restore");
     let programs = [
         env!("CARGO_BIN_EXE_synapsed"),
         env!("CARGO_BIN_EXE_synapsectl"),
         fetch.to_str().expect("a plain path"),
+        restore.to_str().expect("a plain path"),
     ];
     let page = Page::reader(&programs);
     for (name, text) in FILES {
@@ -95,6 +97,11 @@ fn a_cluster_of_two_cells_is_run_from_any_node_and_goes_from_15_to_18_under_load
         8600,
         &[PATIENT, DIRECTORY, GROW, BANK, SECOND, include_str!("one_view.sh")],
     );
+}
+
+#[test]
+fn restores_in_a_hurry_undo_no_good_change_keep_the_rules_and_make_no_second_cluster() {
+    tell(7700, &[DIRECTORY, include_str!("hurry.sh")]);
 }
 
 #[test]

@@ -39,7 +39,7 @@ ask "$(admin 1 postgres)" "$old"
 sql 1 "$old; UPDATE up SET v = 0; DELETE FROM up WHERE id = 2; CREATE RULE never AS ON INSERT TO up DO INSTEAD NOTHING"
 back() { ctl 1 table restore --from "$(admin 1 postgres)" --dsn "$(admin 1)" --where true "$@"; }
 says 'other tables inherit' back up
-says 'has written 0 of 1 rows' back 'ONLY up' --confirm
+says 'has written 0 of 1 rows' back 'ONLY up' --overwrite --confirm
 says 'do not show when they were written' back 'ONLY up' --changed-until '2020-01-01 00:00:00+00'
 says '1 were updated, 0 were inserted, and 1 that differ' back 'ONLY up' --changed-until "$(sql 1 'SELECT now()')" --confirm
 

@@ -24,7 +24,7 @@ ask "$(endpoint 1)" 'UPDATE price SET cents = 99 WHERE id = 3'
 back=(table restore price --at "$before" --dsn "$(endpoint 2)" --scratch "$HOME" --pg-bin "$OLD")
 soon says '9 old rows*7 would be updated, 1 would be inserted, and 1 that differ stay*--confirm' ctl 2 "${back[@]}" --where 'id > 1' --changed-until "$noticed" --with-deleted
 is 9 sql 1 'SELECT count(*) FROM price'
-ctl 2 "${back[@]}" --where true --confirm
+ctl 2 "${back[@]}" --where true --overwrite --confirm
 soon is "$good" prices 3
 says '"rows":9,"stage":"done","table":"price"' ctl 3 audit list --what api.audit.restore
 [ -z "$(find . -maxdepth 1 -name 'synapse-*')" ]

@@ -50,7 +50,7 @@ pub use look::Provision;
 pub use plan::Plan;
 pub use recovery::{Recovery, Whom};
 pub use roles::{Preset, PresetRole, Roles};
-pub use rows::{Rows, RowsPlan, Source};
+pub use rows::{ChangedRows, Rows, RowsPlan, Source};
 pub use survey::Until;
 pub use synapse_backup_catalog::target::Moment;
 pub use synapse_backup_store::StoreUrl;

@@ -64,6 +64,19 @@ pub struct Rows {
     pub changed_until: Option<Moment>,
     /// With `changed_until`: rows that are gone come back, although nothing says when they were deleted.
     pub with_deleted: bool,
+    /// What happens to rows that have other values now.
+    pub changed: ChangedRows,
+}
+
+/// What happens to rows that have other values now. Nothing says whether the mistake has changed a value, or a good write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangedRows {
+    /// They are updated only as far as `columns` or `changed_until` say. Without both, nothing is written if there are any.
+    Refuse,
+    /// They get all their old values.
+    Overwrite,
+    /// They stay as they are.
+    Keep,
 }
 
 /// What was found.
@@ -75,6 +88,10 @@ pub struct RowsPlan {
     pub matched: u64,
     /// How many of these have other values now, and get their old ones.
     pub updated: u64,
+    /// The columns that differ in these rows, each with its number of rows.
+    pub updated_columns: Vec<(String, u64)>,
+    /// Why nothing is written, even if it is confirmed.
+    pub refusal: Option<String>,
     /// How many are gone, and come back.
     pub inserted: u64,
     /// How many differ, and stay: they were written too late, or are gone and were not asked for.
@@ -219,7 +236,8 @@ impl Rows {
             (pair(&|it| it.is_key), pair(&is_set), pair(&|_| true));
         // Not every type has an operator for equality.
         let differs = format!("{now}::text COLLATE \"C\" <> {was}::text");
-        let is_early = self.changed_until.map_or("true".to_owned(), |it| {
+        let may_update = self.changed != ChangedRows::Keep;
+        let is_early = self.changed_until.map_or(may_update.to_string(), |it| {
             format!(
                 "(pg_xact_commit_timestamp(now.xmin) > {}) IS NOT TRUE",
                 escape_literal(&it.to_string())
@@ -252,7 +270,10 @@ impl Rows {
         );
         let sample = live.query(&sample, &[]).await?;
         plan.sample = sample.iter().map(|it| (it.get(0), it.get(1))).collect();
-        if !confirm {
+        let to_update = format!("{joined} WHERE {}", counts[0]);
+        plan.updated_columns = differing(live, columns.iter().filter(|it| is_set(it)), &to_update).await?;
+        plan.refusal = self.refusal(&plan, routed.is_some());
+        if !confirm || plan.refusal.is_some() {
             live.batch_execute("ROLLBACK").await?;
             return Ok(plan);
         }
@@ -268,6 +289,21 @@ impl Rows {
         let insert = insertion(&plan.table, columns, &format!("{joined} WHERE {inserts}"));
         write(live, [(&update, updated), (&insert, inserted)]).await?;
         Ok(RowsPlan { done: true, ..plan })
+    }
+
+    /// An update may undo a good write, so the operator has to say how far it goes.
+    fn refusal(&self, plan: &RowsPlan, is_sharded: bool) -> Option<String> {
+        let is_open = self.changed == ChangedRows::Refuse && self.columns.is_empty() && self.changed_until.is_none();
+        let until = match is_sharded {
+            true => "",
+            false => "--changed-until with a time just after it, ",
+        };
+        (is_open && plan.updated > 0).then(|| {
+            format!(
+                "no row was written, because good changes since that moment would be undone too; hint: pass --columns with \
+                 those that the mistake has set, {until}--only-deleted, or --overwrite to undo all changes of these rows"
+            )
+        })
     }
 
     /// A node's copy, and a rewrite of the table, give all rows their own time. `late` joins the rows that would stay for theirs.
@@ -286,6 +322,26 @@ impl Rows {
         }
         Ok(())
     }
+}
+
+/// The columns that differ in the rows which follow `FROM`, each with its number of rows.
+async fn differing(
+    live: &Client,
+    columns: impl Iterator<Item = &Column>,
+    rows: &str,
+) -> anyhow::Result<Vec<(String, u64)>> {
+    let names = Vec::from_iter(columns.map(|it| &it.name));
+    let counts = names.iter().map(|name| {
+        let name = escape_identifier(name);
+        format!("count(*) FILTER (WHERE ROW(now.{name})::text COLLATE \"C\" <> ROW(was.{name})::text)")
+    });
+    let sql = format!(
+        "SELECT ARRAY[{}]::int8[], count(*) FROM {rows}",
+        Vec::from_iter(counts).join(", ")
+    );
+    let counts: Vec<i64> = live.query_one(&sql, &[]).await?.try_get(0)?;
+    let all = names.into_iter().zip(counts).filter(|(_, count)| *count > 0);
+    Ok(all.map(|(name, count)| (name.clone(), count.unsigned_abs())).collect())
 }
 
 /// Commits if each statement writes as many rows as were planned.
@@ -345,6 +401,13 @@ impl fmt::Display for RowsPlan {
             "{} {are} updated, {} {are} inserted, and {} that differ stay as they are",
             self.updated, self.inserted, self.kept
         )?;
+        if !self.updated_columns.is_empty() {
+            let each = self
+                .updated_columns
+                .iter()
+                .map(|(name, rows)| format!("{name} in {rows}"));
+            writeln!(f, "the updates set: {}", Vec::from_iter(each).join(", "))?;
+        }
         if !self.new_columns.is_empty() {
             writeln!(
                 f,

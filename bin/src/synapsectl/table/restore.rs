@@ -7,7 +7,7 @@ use clap::Args;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use synapse_bin_console::{Output, explain, narrate};
-use synapse_engine_admin::{Archives, Moment, Rows, Source, StoreUrl};
+use synapse_engine_admin::{Archives, ChangedRows, Moment, Rows, Source, StoreUrl};
 use synapse_engine_audit::Outcome;
 use synapse_engine_identity::CellName;
 use synapse_engine_node::{Dsn, folder_of};
@@ -20,6 +20,8 @@ use crate::exit::{Exit, Failure};
 ///
 /// It restores a server from the archives into a scratch directory, reads the old rows there, and removes it. For a sharded table
 /// it does so for each cell in turn. Rows that were inserted since stay. Triggers fire, and constraints hold, as for any write.
+///
+/// Rows that have changed since may have good changes too. They are updated only with --columns, --changed-until or --overwrite.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The table, with or without its schema. One that others inherit from is named as 'ONLY parent'
@@ -42,6 +44,12 @@ pub(crate) struct Restore {
     /// Bring deleted rows back all the same, whenever they were deleted
     #[arg(long, requires = "changed_until", conflicts_with = "columns")]
     with_deleted: bool,
+    /// Give changed rows all their old values, and so undo good changes too
+    #[arg(long, conflicts_with_all = ["columns", "changed_until"])]
+    overwrite: bool,
+    /// Bring deleted rows back, and leave all other rows alone
+    #[arg(long, conflicts_with_all = ["columns", "changed_until", "overwrite"])]
+    only_deleted: bool,
     /// Read the old rows from this server, which you have restored yourself
     #[arg(long, value_name = "DSN", conflicts_with_all = ["at", "store", "folder"])]
     from: Option<String>,
@@ -90,6 +98,11 @@ impl Restore {
             columns: self.columns,
             changed_until: self.changed_until,
             with_deleted: self.with_deleted,
+            changed: match (self.overwrite, self.only_deleted) {
+                (true, _) => ChangedRows::Overwrite,
+                (false, true) => ChangedRows::Keep,
+                (false, false) => ChangedRows::Refuse,
+            },
         };
         // The scratch server is removed after a signal, too.
         let mut terminated = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
@@ -99,8 +112,8 @@ impl Restore {
             _ = terminated.recv() => None,
         };
         let recorded = match &plan {
-            Some(Ok(plan)) => record(Outcome::Done, Some(plan.updated + plan.inserted)),
-            Some(Err(_)) => record(Outcome::Failed, None),
+            Some(Ok(plan)) if plan.refusal.is_none() => record(Outcome::Done, Some(plan.updated + plan.inserted)),
+            Some(_) => record(Outcome::Failed, None),
             None => record(Outcome::Unknown, None),
         };
         if let Err(error) = recorded {
@@ -117,6 +130,9 @@ impl Restore {
         };
         let plan = plan.map_err(|error| Failure::new(Exit::No, own_words(error)))?;
         output.print(&plan, || plan.to_string())?;
+        if let Some(refusal) = plan.refusal {
+            bail!(Failure::new(Exit::Refused, refusal));
+        }
         let is_done = plan.done || plan.updated + plan.inserted == 0;
         ensure!(is_done, Failure::unconfirmed("no row was written"));
         Ok(Exit::Done)
