@@ -229,7 +229,10 @@ fn parts(open: &[OpenPart]) -> String {
 pub(crate) fn lines(overview: &Overview) -> Vec<String> {
     let of_cell = |cell: &Status| {
         let shards = cell.counts().map(|(served, _)| counted(served as u64, "shard"));
-        let parts = [shards, cell.writer.map(|it| format!("writer {it}")), note(cell)];
+        let usage = cell
+            .usage
+            .map(|it| format!("{}, {} writes/s", bytes(it.bytes), it.writes_per_second));
+        let parts = [shards, cell.writer.map(|it| format!("writer {it}")), usage, note(cell)];
         let here = if cell.name == overview.cell {
             " (this node's)"
         } else {

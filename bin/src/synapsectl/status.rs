@@ -33,6 +33,8 @@ struct Status {
     feeds: Vec<crate::feed::Status>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
+    /// A daemon that is not upgraded yet has only the next two.
+    findings: Option<Vec<Finding>>,
     problems: Vec<String>,
     warnings: Vec<String>,
     #[serde(default)]
@@ -42,6 +44,14 @@ struct Status {
     other_nodes: Vec<others::OtherNode>,
     #[serde(default)]
     checks: Vec<Checked>,
+}
+
+#[derive(Deserialize)]
+struct Finding {
+    severity: String,
+    what: String,
+    hint: Option<String>,
+    effects: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -83,8 +93,6 @@ struct Peer {
     #[serde(default)]
     reads_no_server: bool,
     hint: Option<String>,
-    #[serde(default)]
-    problems: Vec<String>,
     applied_lsn: String,
     lag_bytes: u64,
     lag_seconds: f64,
@@ -102,12 +110,14 @@ struct PeerError {
     key: serde_json::Value,
 }
 
-/// Exits with 1 if something is blocked that an operator must see.
+/// Exits with 1 if something is blocked on any node, or a cell is down.
 pub(crate) fn run(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
     let (status, body) = reach.ask::<Status>("/v1/status")?;
     output.pass(&body, || text(&status))?;
     let well = status.problems.is_empty() && !matches!(status.state.as_str(), "degraded" | "stopped");
-    Ok(Exit::of_check(well))
+    Ok(Exit::of_check(
+        well && !status.findings.iter().flatten().any(Finding::is_problem),
+    ))
 }
 
 fn text(status: &Status) -> String {
@@ -128,8 +138,12 @@ fn text(status: &Status) -> String {
     let mut lines = vec![format!(
         "{node}  {state}  cluster {cluster}, PostgreSQL {pg_version}{mode}, synapsed {version}"
     )];
-    lines.extend(status.problems.iter().map(|it| format!("PROBLEM: {it}")));
-    lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
+    if let Some(findings) = &status.findings {
+        lines.extend(findings.iter().map(Finding::text));
+    } else {
+        lines.extend(status.problems.iter().map(|it| format!("PROBLEM: {it}")));
+        lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
+    }
     lines.extend(status.notes.iter().map(|it| format!("note: {it}")));
     lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
     let idle = status.peers.iter();
@@ -161,6 +175,19 @@ fn text(status: &Status) -> String {
     }
     lines.extend(status.checks.iter().map(Checked::line));
     lines.join("\n") + "\n\n" + &peers(status) + &others::text(&status.other_nodes)
+}
+
+impl Finding {
+    fn is_problem(&self) -> bool {
+        self.severity == "problem"
+    }
+
+    fn text(&self) -> String {
+        let label = if self.is_problem() { "PROBLEM" } else { "warning" };
+        let hint = self.hint.iter().map(|hint| format!("; hint: {hint}"));
+        let effects = self.effects.iter().map(|effect| format!("\n    with it: {effect}"));
+        format!("{label}: {}{}", self.what, String::from_iter(hint.chain(effects)))
+    }
 }
 
 impl Checked {
@@ -204,7 +231,7 @@ fn peers(status: &Status) -> String {
         let (lag, age) = peer.lag();
         row([peer.node.as_str(), &peer.state, &lag, &age, &peer.applied_lsn, &clock])
     });
-    // A peer's problems are printed below the peer's line.
+    // What holds a link up is printed below the peer's line.
     let peers = table(["PEER", "STATE", "LAG", "AGE", "APPLIED", "CLOCK"], rows);
     let mut lines = peers.lines();
     let mut text = lines.next().unwrap_or_default().to_owned() + "\n";
@@ -227,7 +254,7 @@ impl Peer {
         }
     }
 
-    /// The peer's problems and what would help, indented.
+    /// What holds the link up and what would help, indented.
     fn more(&self) -> String {
         let mut more = String::new();
         if let Some(waits_for) = &self.waits_for {
@@ -239,9 +266,6 @@ impl Peer {
         }
         if let Some(hint) = &self.hint {
             more += &format!("    hint: {hint}\n");
-        }
-        for problem in &self.problems {
-            more += &format!("    on {}: {problem}\n", self.node);
         }
         more
     }

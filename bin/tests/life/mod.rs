@@ -105,6 +105,11 @@ fn restores_in_a_hurry_undo_no_good_change_keep_the_rules_and_make_no_second_clu
 }
 
 #[test]
+fn status_fails_for_a_cell_that_is_down_and_names_the_cause_first() {
+    tell(7600, &[DIRECTORY, include_str!("outage.sh")]);
+}
+
+#[test]
 fn scheduled_checks_find_a_lost_row_and_a_damaged_archive() {
     tell(8700, &[DIRECTORY, include_str!("checks.sh")]);
 }

@@ -35,39 +35,27 @@ const secondsUntil = (date) => (Date.parse(date) - Date.now()) / 1000;
 /** The nodes of other cells that answer. */
 const others = (status) => status.other_nodes.filter((it) => it.status).map(({ node, status }) => ({ node, ...status }));
 
-/** What needs an operator, the worst first. */
+/** The names of the cells that take no writes. */
+const cellsDown = (status) => status.findings.filter((it) => it.cell && it.severity === "problem").map((it) => it.cell);
+
+/** What needs an operator: the daemon's findings with each cause first, and then the warnings that only this page has. */
 function findings(status) {
-  const all = [];
-  const add = (tone, text) => {
-    const [what, ...hints] = text.split(/[;\n]\s*hint: /);
-    all.push({ tone, what, hint: hints.join("; ") });
-  };
-  for (const problem of status.problems) add("bad", problem);
-  if (!status.streaming && !all.length) {
-    add("warn", `${status.node} is ${status.state}; hint: \`synapsectl health --ready\` says what it waits for`);
+  const all = status.findings.map((it) => ({ ...it, tone: it.severity === "problem" ? "bad" : "warn" }));
+  const warn = (what, hint) => all.push({ tone: "warn", what, hint });
+  if (!status.streaming && !status.problems.length) {
+    warn(`${status.node} is ${status.state}`, "`synapsectl health --ready` says what it waits for");
   }
-  for (const peer of status.peers) for (const problem of peer.problems) add("bad", `on ${peer.node}: ${problem}`);
-  for (const { node, warnings } of others(status)) for (const warning of warnings ?? []) add("warn", `on ${node}: ${warning}`);
-  for (const { node, problems } of others(status)) for (const problem of problems) add("bad", `on ${node}: ${problem}`);
-  for (const warning of status.warnings) add("warn", warning);
   for (const peer of status.peers.filter((peer) => peer.health !== "failed")) {
-    if (peer.hint) add("warn", `the link from ${peer.node} is ${peer.state}; hint: ${peer.hint}`);
+    if (peer.hint) warn(`the link from ${peer.node} is ${peer.state}`, peer.hint);
     else if (status.streaming && peer.lag_seconds > LAG_MAX_SECONDS) {
-      add("warn", `${status.node} is more than a minute behind ${peer.node}; hint: look for locks and load on its server`);
+      warn(`${status.node} is more than a minute behind ${peer.node}`, "look for locks and load on its server");
     }
   }
   for (const link of links(status).filter((link) => link.state === "stalled")) {
-    add("warn", `${link.to} has not gained on ${link.from} for a minute; hint: \`synapsectl status\` on ${link.to} says why`);
+    warn(`${link.to} has not gained on ${link.from} for a minute`, `\`synapsectl status --via ${link.to}\` says why`);
   }
-  for (const cell of status.sharding?.cells.filter((cell) => cell.error) ?? []) {
-    add("bad", `cell ${cell.name} does not answer; hint: \`synapsectl writer show\` on one of ${cell.nodes.join(", ")}`);
-  }
-  if (status.displaced) {
-    add("warn", `a constraint has displaced ${counted(status.displaced, "row")}; hint: \`SELECT * FROM synapse.displaced\``);
-  }
-  if (status.archive?.backup.age_seconds > BACKUP_MAX_SECONDS) {
-    add("warn", "the newest backup is older than a day; hint: `synapsectl backup take`");
-  }
+  if (status.displaced) warn(`a constraint has displaced ${counted(status.displaced, "row")}`, "`SELECT * FROM synapse.displaced`");
+  if (status.archive?.backup.age_seconds > BACKUP_MAX_SECONDS) warn("the newest backup is older than a day", "`synapsectl backup take`");
   return all;
 }
 
@@ -165,9 +153,10 @@ function plot(samples, peak) {
 function showSummary(tone, verdict, findings, node) {
   document.title = [verdict, node, "SynapseDB"].filter(Boolean).join(" · ");
   show("verdict", [tag(`b.${tone}`, verdict)]);
-  show("findings", findings.map(({ tone, what, hint }) =>
+  show("findings", findings.map(({ tone, what, hint, effects = [] }) =>
     tag(`li.${tone}`, tag("b", tone === "bad" ? "Problem: " : "Warning: "), prose(what),
-      tag("p", "What to do: ", prose(hint || "the log of `synapsed` on this node says more")))));
+      hint && tag("p", "What to do: ", prose(hint)),
+      effects.length && tag("p", tag("small", "With it: ", prose(effects.join(" · ")))))));
 }
 
 function nodeCard(member, status) {
@@ -191,32 +180,35 @@ function otherNodeCard({ node, cell, status }, { membership }) {
 const factsCard = (name, state, tone, ...facts) =>
   tag(`li.${tone}`, tag("p.pair", tag("b", name), tag(`b.${tone}`, state)), tag("dl", facts));
 
-function writerCard({ node, since, epoch }) {
-  return factsCard("Writer", node ?? "none", node ? "good" : "bad",
+function writerCard({ node, since, epoch }, { cell, members }) {
+  return factsCard(`Writer of ${cell}`, node ?? "none", node ? "good" : "bad",
     node && fact("Known here since", new Date(since).toLocaleString()),
-    fact("Epoch", number(epoch)));
+    fact("Epoch", number(epoch)),
+    members.length === 1 && fact("Failover", "none, with one node", "warn"));
 }
 
-function quorumCard({ quorum, degraded }, members) {
+function quorumCard({ quorum, degraded }, { members, cell }, down) {
   const there = members.filter((member) => ["alive", "suspect"].includes(member.state)).length;
   const [state, tone] = quorum === null ? ["not set up here", "plain"] : degraded ? ["commits go on without it", "bad"]
-    : there < quorum ? ["too few nodes", "bad"] : ["enough nodes", "good"];
+    : there < quorum ? ["too few nodes", "bad"] : down.length ? [`none in ${down.join(", ")}`, "bad"] : ["enough nodes", "good"];
   return factsCard("Quorum", state, tone,
     quorum !== null && fact("A quorum commit needs", counted(quorum, "node")),
-    fact("Nodes that answer", `${there} of ${members.length}`));
+    fact(`Nodes of ${cell} that answer`, `${there} of ${members.length}`));
 }
 
-function portCard(port, paused) {
-  const [state, tone] = paused ? ["paused", "warn"] : port.serves ? ["serves", "good"] : ["does not serve", "bad"];
+function portCard(port, paused, down) {
+  const [state, tone] = paused ? ["paused", "warn"] : !port.serves ? ["does not serve", "bad"]
+    : down.length ? [`${down.join(", ")} down`, "bad"] : ["serves", "good"];
   return factsCard(`Pools of the ${port.port} port`, state, tone,
     fact("Clients", `${number(port.clients)}, ${number(port.active)} active`),
     fact("Waiting", port.waiting ? `${number(port.waiting)}, up to ${time(port.longest_wait_seconds)}` : "0", port.waiting && "warn"),
     fact("Server connections", number(port.servers)));
 }
 
-function servingCards({ writer, endpoint, membership }) {
+function servingCards({ writer, endpoint, membership }, down) {
   if (!writer) return [];
-  return [writerCard(writer), quorumCard(writer, membership.members), ...endpoint?.ports.map((port) => portCard(port, endpoint.paused)) ?? []];
+  const ports = endpoint?.ports.map((port) => portCard(port, endpoint.paused, down)) ?? [];
+  return [writerCard(writer, membership), quorumCard(writer, membership, down), ...ports];
 }
 
 /** The numbers in a text like 0-15,32. */
@@ -233,10 +225,14 @@ function cellCard(cell, index) {
   const tone = cell.error ? "bad" : cell.added === false ? "warn" : "good";
   const state = cell.error ? "no answer" : cell.added === false ? "not added" : counted(shardsOf(cell.shards).length, "shard");
   const nodes = cell.nodes.map((node) => (node === cell.writer ? `${node} (writer)` : node));
-  const { moving, progress } = cell;
+  const { moving, progress, usage } = cell;
   return tag(`li.${tone}`,
     tag("p.pair", tag("span", square(index), " ", tag("b", cell.name)), tag(`b.${tone}`, state)),
     tag("small", nodes.join(" · ")),
+    tag("dl",
+      usage && fact("Size", bytes(usage.bytes)),
+      usage && fact("Load", `${number(usage.writes_per_second)} writes/s, ${number(usage.active)} active`),
+      nodes.length === 1 && fact("Failover", "none, with one node", "warn")),
     moving && tag("p", [`${counted(shardsOf(moving.shards).length, "shard")} from ${moving.source} to ${moving.target}: ${progress.doing ?? moving.stage}`,
       progress.sends && `${bytes(progress.bytes)} sent`].filter(Boolean).join(", ")));
 }
@@ -327,7 +323,7 @@ function nodeFacts(status) {
 }
 
 function showStatus(status) {
-  const found = findings(status);
+  const [found, down] = [findings(status), cellsDown(status)];
   const problems = found.filter(({ tone }) => tone === "bad").length;
   const warnings = found.length - problems;
   const verdict = [problems && counted(problems, "problem"), warnings && counted(warnings, "warning")].filter(Boolean).join(", ");
@@ -336,8 +332,9 @@ function showStatus(status) {
   show("updated", [new Text(`as of ${new Date().toLocaleTimeString()}`)]);
   show("nodes", [...status.membership.members.map((member) => nodeCard(member, status)), ...status.other_nodes.map((it) => otherNodeCard(it, status))]);
   document.getElementById("endpoints").hidden = !status.writer;
-  show("serving", servingCards(status));
-  const cells = status.sharding?.cells ?? [];
+  show("serving", servingCards(status, down));
+  // The daemon knows of failed nodes before its question to their cell has run out of time.
+  const cells = status.sharding?.cells.map((it) => (down.includes(it.name) ? { ...it, error: true, shards: null, usage: null } : it)) ?? [];
   document.getElementById("sharding").hidden = !cells.length;
   show("cells", cells.map(cellCard));
   show("shards", cells.length ? shardMap(cells) : []);

@@ -23,7 +23,7 @@ use crate::answer::{NewCells, OpenCopy};
 use crate::audit::Auditor;
 use crate::backups::Backups;
 use crate::checks::Checks;
-use crate::status::{Glances, Reports, SlotWatch};
+use crate::status::{Glances, Reports, SlotWatch, Usages};
 
 /// A node from its start until it stops, or begins anew as another incarnation.
 #[derive(Debug)]
@@ -49,6 +49,8 @@ pub(crate) struct Daemon {
     pub(crate) backups: Backups,
     pub(crate) checks: Checks,
     pub(crate) glances: Glances,
+    /// The size and load of the cells.
+    pub(crate) usages: Usages,
     pub(crate) slot: SlotWatch,
     pub(crate) reports: Reports,
     /// A status decodes blocks of journals. One is built at a time, however many ask over HTTP.
@@ -98,6 +100,7 @@ impl Daemon {
             backups: Backups::default(),
             checks: Checks::default(),
             glances: Glances::default(),
+            usages: Usages::default(),
             slot: SlotWatch::default(),
             reports: Reports::default(),
             building: Arc::default(),

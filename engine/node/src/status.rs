@@ -2,13 +2,16 @@
 
 mod certificates;
 mod databases;
+mod findings;
 mod glances;
 mod lag;
 mod memory;
+mod outages;
 mod peers;
 mod problems;
 mod reports;
 mod slot;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -24,7 +27,7 @@ use synapse_engine_context::server::Phase;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::state::Join;
 use synapse_engine_context::stream::lock;
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_membership::{View, differing_oids};
 use synapse_engine_setup::OidKind;
 
@@ -32,11 +35,13 @@ use crate::archive::{self, Archived};
 use crate::checks::{self, Checked};
 use crate::daemon::Daemon;
 pub(crate) use certificates::{Certificates, seconds_left};
+use findings::{Cause, Causes, Finding, findings};
 pub(crate) use glances::{Glance, Glances, OtherNode};
 pub(crate) use peers::{PeerState, PeerStatus, all as peers};
 pub(crate) use problems::{MAKE_ROOM, not_ready, unusable};
 pub(crate) use reports::{Reports, report};
 pub(crate) use slot::{SlotWatch, ToArchive};
+pub(crate) use usage::Usages;
 
 /// The answer to `GET /v1/status`. Fields are added, never renamed.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -76,7 +81,9 @@ pub(crate) struct Status {
     pub(crate) certificates: Certificates,
     /// The progress of joining; null once the node has joined.
     pub(crate) join: Option<Progress>,
-    /// What is blocked until an operator acts. It is why the state is `degraded` or `stopped`.
+    /// The problems and warnings of all nodes, and the cells that are down. Each cause comes first, with its effects.
+    findings: Vec<Finding>,
+    /// What is blocked on this node until an operator acts. It is why the state is `degraded` or `stopped`.
     pub(crate) problems: Vec<String>,
     /// What will be blocked if no operator acts.
     pub(crate) warnings: Vec<String>,
@@ -92,9 +99,29 @@ pub(crate) struct Status {
     /// The problems again, in words that hold no values of rows.
     #[serde(skip)]
     problems_without_values: Vec<String>,
+    #[serde(skip)]
+    causes: Causes,
 }
 
 impl Status {
+    /// Adds what was asked of the other nodes: the problems of peers, the nodes of other cells, and the cells' usage.
+    pub(crate) fn with_cluster(
+        mut self,
+        mut reports: BTreeMap<String, Vec<String>>,
+        others: Vec<OtherNode>,
+        usages: &BTreeMap<CellName, synapse_shard_cells::Usage>,
+    ) -> Self {
+        self.other_nodes = others;
+        for peer in &mut self.peers {
+            peer.problems = reports.remove(&peer.node).unwrap_or_default();
+        }
+        for cell in self.sharding.iter_mut().flat_map(|it| &mut it.cells) {
+            cell.usage = usages.get(&cell.name).copied().filter(|_| cell.error.is_none());
+        }
+        self.findings = findings(&self);
+        self
+    }
+
     /// The status for a network. Keys are values of rows, and the server's messages may quote some.
     pub(crate) fn without_values(mut self) -> Self {
         self.problems = std::mem::take(&mut self.problems_without_values);
@@ -107,6 +134,7 @@ impl Status {
                 error.message = format!("cannot apply a transaction; {}", problems::ASK_THE_NODE);
             }
         }
+        self.findings = findings(&self);
         self
     }
 }
@@ -196,7 +224,8 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     damaged.extend(problems::of_disk(shared));
     let (now, expiry) = (SystemTime::now(), daemon.keys.current().expiry());
     let (expired, expires) = certificates::trouble(expiry, now);
-    let mut problems = problems::problems(daemon, seen.as_ref(), &damaged, &peers);
+    let mut causes = Causes::default();
+    let mut problems = problems::problems(daemon, seen.as_ref(), &damaged, &peers, &mut causes);
     problems.extend(expired.into_iter().chain(slot.silence()));
     let mut problems_without_values = problems.clone();
     for (whole, without_values) in problems::of_rows(daemon) {
@@ -204,7 +233,6 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         problems_without_values.push(without_values);
     }
     let (journal_bytes, journal_limit_bytes) = (shared.logs.journal.bytes(), shared.logs.journal.limit_bytes());
-    let counters = &shared.counters;
     let captured = shared
         .stream
         .kernel()
@@ -212,7 +240,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     let displaced = shared.stream.kernel().map_or(0, |kernel| lock(&kernel).displaced());
     let phase = shared.server.phase();
     let orphans = orphans(&applying.orphans);
-    let warnings = warnings(daemon, slot, &peers, &orphans, expires);
+    let warnings = warnings(daemon, &peers, &orphans, expires, &mut causes);
     Status {
         node: shared.me.node,
         cluster: shared.config.cluster.name.to_string(),
@@ -233,12 +261,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
             ..conflicts(&applying.conflicts.found(), &applying.conflicts.left_out())
         },
         orphans,
-        rows: Rows {
-            guarded: counters.rows_guarded.get(),
-            exact: counters.rows_exact.get(),
-            skipped: counters.rows_skipped.get(),
-            rechecked: counters.rows_rechecked.get(),
-        },
+        rows: rows(shared),
         schema_changes: *shared.schema.mode.borrow(),
         writer: daemon.writer.status(),
         endpoint: daemon.endpoint.as_ref().map(|endpoint| endpoint.status()),
@@ -248,6 +271,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         archive: archive::archived(daemon),
         certificates: Certificates::of(expiry, now),
         join: joining(shared),
+        findings: Vec::new(),
         problems,
         warnings,
         notes: notes(daemon),
@@ -256,50 +280,55 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         checks: checks::results(daemon),
         membership: daemon.membership.view(),
         problems_without_values,
+        causes,
     }
 }
 
 /// What will be blocked if no operator acts.
 fn warnings(
     daemon: &Daemon,
-    slot: &SlotWatch,
     peers: &[PeerStatus],
     orphans: &Orphans,
     expires: Option<String>,
+    causes: &mut Causes,
 ) -> Vec<String> {
     let shared = &daemon.shared;
     let journal = &shared.logs.journal;
     let skew_max = shared.config.replication.max_clock_skew;
     let mut warnings = problems::warnings(journal.bytes(), journal.limit_bytes(), peers, skew_max);
     let drained = shared.drained.borrow().clone();
-    warnings.extend(problems::of_silent(peers, &drained));
+    warnings.extend(causes.explain(Cause::Cell(shared.cell()), problems::of_silent(peers, &drained)));
     warnings.extend(problems::of_drained(peers, &drained));
     warnings.extend(problems::reported(orphans.reported));
     warnings.extend(problems::of_displaced(orphans.displaced));
-    warnings.extend(slot.advice());
+    warnings.extend(daemon.slot.advice());
     warnings.extend(checks::results(daemon).iter().filter_map(Checked::warning));
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());
     warnings.extend(daemon.membership.unlike().warnings);
     warnings.extend(differing_oids(&daemon.membership, OidKind::Declared));
-    warnings.extend(daemon.moves.warning());
-    warnings.extend(daemon.feeds.warnings());
+    warnings.extend(causes.explain(Cause::AnyCell, daemon.moves.warning()));
+    // A feed waits for each cell, but one that is lost stays so.
+    warnings.extend(match daemon.feeds.status().iter().all(|feed| feed.lost.is_none()) {
+        true => causes.explain(Cause::AnyCell, daemon.feeds.warnings()),
+        false => daemon.feeds.warnings(),
+    });
     warnings.extend(daemon.moves.warnings_of_homes());
     warnings.extend(daemon.moves.warnings_of_logins());
-    warnings.extend(daemon.moves.point_failure());
+    warnings.extend(causes.explain(Cause::AnyCell, daemon.moves.point_failure().map(problems::of_point)));
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
     warnings.extend(daemon.keys.warning());
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
-    warnings.extend(problems::of_other_cells(&view));
+    for (cell, members) in &view.other_cells {
+        warnings.extend(causes.explain(Cause::Cell(*cell), problems::of_other_cell(*cell, members)));
+    }
     if view.agreed && view.leader.is_none() {
-        warnings.push(
-            "no majority of the members is connected: replication continues, and membership changes wait; hint: \
-             `synapsectl node list` shows who is missing"
-                .to_owned(),
-        );
+        let warning = "no majority of the members is connected: replication continues, and membership changes wait; hint: \
+             `synapsectl node list` shows who is missing";
+        warnings.extend(causes.explain(Cause::AnyCell, [warning.to_owned()]));
     }
     if *daemon.membership.drained().borrow() {
         let node = shared.me.node;
@@ -319,6 +348,16 @@ fn state(phase: &Phase, problems: &[String], damaged: &[String]) -> State {
         Phase::Stopped(_) => State::Stopped,
         Phase::Streaming if problems.is_empty() => State::Streaming,
         Phase::Streaming => State::Degraded,
+    }
+}
+
+fn rows(shared: &Shared) -> Rows {
+    let counters = &shared.counters;
+    Rows {
+        guarded: counters.rows_guarded.get(),
+        exact: counters.rows_exact.get(),
+        skipped: counters.rows_skipped.get(),
+        rechecked: counters.rows_rechecked.get(),
     }
 }
 
@@ -362,7 +401,13 @@ fn notes(daemon: &Daemon) -> Vec<String> {
     let evicted = agreed.given_up();
     let evicted = evicted.map(|node| format!("{node} is evicted, and is copied again if it returns"));
     let oids = differing_oids(&daemon.membership, OidKind::Row).into_iter();
-    Vec::from_iter(oids.chain(lossy).chain(evicted))
+    let lone = agreed
+        .cells()
+        .filter(|(_, members)| members.origins().count() == 1 && config.endpoint.is_some());
+    let lone = lone.map(|(cell, _)| {
+        format!("cell {cell} has one node, so it cannot fail over; hint: `synapsectl node add NAME --cell {cell}`")
+    });
+    Vec::from_iter(oids.chain(lossy).chain(evicted).chain(lone))
 }
 
 #[cfg(test)]

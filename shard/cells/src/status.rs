@@ -52,7 +52,7 @@ pub struct Cell {
     pub moving: Option<Moving>,
     /// How far that has come.
     pub progress: Progress,
-    /// Its size and load. Only `/v1/cells` has them, because they take a moment.
+    /// Its size and load. The status has those of an earlier moment, or none.
     #[serde(default)]
     pub usage: Option<Usage>,
 }

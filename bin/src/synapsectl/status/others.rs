@@ -14,8 +14,6 @@ pub(super) struct OtherNode {
 struct Glance {
     state: String,
     is_writer: bool,
-    problems: Vec<String>,
-    warnings: Vec<String>,
     links: Vec<Link>,
     archive: Option<Archive>,
 }
@@ -54,16 +52,9 @@ pub(super) fn text(all: &[OtherNode]) -> String {
         let backup = backup.map_or_else(|| "none".to_owned(), |age| format!("{} old", seconds(age)));
         row([cell, node, &state, &lag, &behind, &backup])
     };
-    let problems = all.iter().flat_map(|it| {
-        let problems = it
-            .status
-            .iter()
-            .flat_map(|status| status.problems.iter().chain(&status.warnings));
-        problems.map(|problem| format!("    on {}: {problem}\n", it.node))
-    });
     let nodes = table(
         ["CELL", "NODE", "STATE", "LAG", "ARCHIVE", "BACKUP"],
         all.iter().map(line),
     );
-    format!("\n{nodes}{}", String::from_iter(problems))
+    format!("\n{nodes}")
 }

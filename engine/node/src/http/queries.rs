@@ -27,13 +27,12 @@ pub(crate) async fn healthz(_: Arc<Daemon>) -> &'static str {
 }
 
 pub(crate) async fn status(daemon: Arc<Daemon>) -> Json<Status> {
-    let (mut reports, others) = tokio::join!(daemon.reports.fresh(&daemon.shared), daemon.glances.fresh(&daemon));
-    let mut status = built(daemon).await;
-    status.other_nodes = others;
-    for peer in &mut status.peers {
-        peer.problems = reports.remove(&peer.node).unwrap_or_default();
-    }
-    Json(status)
+    let (reports, others, usages) = tokio::join!(
+        daemon.reports.fresh(&daemon.shared),
+        daemon.glances.fresh(&daemon),
+        daemon.usages.fresh(&daemon.moves)
+    );
+    Json(built(daemon).await.with_cluster(reports, others, &usages))
 }
 
 /// Builds the status. This may read blocks of a journal, so it does not run on the threads that serve the links.

@@ -22,10 +22,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A node of another cell.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct OtherNode {
-    node: NodeId,
+    pub(super) node: NodeId,
     cell: CellName,
     /// Null if it does not answer, or runs version 0.2.0.
-    status: Option<Glance>,
+    pub(super) status: Option<Glance>,
 }
 
 /// The most important part of a status. It has no values of rows.
@@ -35,9 +35,9 @@ pub(crate) struct Glance {
     is_writer: bool,
     version: String,
     pg_version: String,
-    problems: Vec<String>,
+    pub(super) problems: Vec<String>,
     /// Its failed checks, and that it is drained.
-    warnings: Vec<String>,
+    pub(super) warnings: Vec<String>,
     /// The links from its peers.
     links: Vec<Link>,
     /// Null if it archives nothing.

@@ -7,14 +7,15 @@ use synapse_engine_context::damage;
 use synapse_engine_context::peer::Peer;
 use synapse_engine_context::server::Phase;
 use synapse_engine_context::shared::{Shared, UNPOISONED};
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_journal::FREE_BYTES_MIN;
-use synapse_engine_membership::View;
+use synapse_engine_membership::MemberView;
 use synapse_engine_membership::presence::Health;
 
 use synapse_engine_replication::Members;
 use synapse_engine_setup::{SlotState, WalStatus};
 
+use super::findings::{Cause, Causes};
 use super::peers::{PeerState, PeerStatus};
 use crate::archive;
 use crate::daemon::Daemon;
@@ -35,6 +36,7 @@ pub(super) fn problems(
     slot: Option<&SlotState>,
     damaged: &[String],
     peers: &[PeerStatus],
+    causes: &mut Causes,
 ) -> Vec<String> {
     let shared = &daemon.shared;
     let mut problems = damaged.to_vec();
@@ -64,9 +66,9 @@ pub(super) fn problems(
     problems.extend(peers.iter().filter_map(of_clock));
     problems.extend(of_archive(daemon));
     problems.extend(daemon.schema.problems());
-    problems.extend(daemon.writer.problems());
+    problems.extend(causes.explain(Cause::Cell(shared.cell()), daemon.writer.problems()));
+    problems.extend(causes.explain(Cause::AnyCell, daemon.moves.problems()));
     problems.extend(crate::writers::problem(daemon));
-    problems.extend(daemon.moves.problems());
     problems.extend(
         daemon
             .auditor
@@ -144,7 +146,8 @@ fn of_places(me: NodeId, ordinal: u16, members: &Members) -> Vec<String> {
     rivals
         .map(|(node, _)| {
             format!(
-                "{node} has the same ordinal as this node ({ordinal}): until one of them takes another, both draw the same values from sequences"
+                "{node} has the same ordinal as this node ({ordinal}): until one of them takes another, both draw the same values from sequences; \
+                 hint: write on only one of them, and resync the other"
             )
         })
         .collect()
@@ -164,26 +167,28 @@ fn of_max_nodes(daemon: &Daemon) -> Option<String> {
 }
 
 /// No cell can change the schema or move shards without them.
-pub(super) fn of_other_cells(view: &View) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (cell, members) in &view.other_cells {
-        let down = Vec::from_iter(members.iter().filter(|it| it.state == Health::Failed));
-        let hint = match down.len() < members.len() {
-            true => "; hint: `synapsectl status --via NODE` asks another node of that cell",
-            false => "",
-        };
-        warnings.extend(
-            down.iter()
-                .map(|it| format!("{} of cell {cell} is down{hint}", it.node)),
-        );
-        if down.len() == members.len() {
-            warnings.push(format!(
-                "no node of cell {cell} answers, so statements on its shards fail; hint: bring its nodes back, or \
-                 restore the cell if all are lost"
-            ));
+pub(super) fn of_other_cell(cell: CellName, members: &[MemberView]) -> Vec<String> {
+    let hint = match members.iter().find(|it| it.state != Health::Failed) {
+        Some(other) => format!(
+            "bring it back; `synapsectl status --via {}` shows that cell",
+            other.node
+        ),
+        None => "bring its nodes back, or restore the cell if all are lost".to_owned(),
+    };
+    let down = members.iter().filter(|it| it.state == Health::Failed);
+    down.map(|it| format!("{} of cell {cell} is down; hint: {hint}", it.node))
+        .collect()
+}
+
+/// Adds a remedy to the failure of a restore point, unless it has one.
+pub(super) fn of_point(failure: String) -> String {
+    match failure.contains("hint: ") {
+        true => failure,
+        false => {
+            failure
+                + "; hint: each cell needs a writer and a node that archives, which `synapsectl backup list --all` shows"
         }
     }
-    warnings
 }
 
 fn of_peer(peer: &Peer) -> Vec<String> {

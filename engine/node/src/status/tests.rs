@@ -31,7 +31,7 @@ pub(super) fn peer() -> PeerStatus {
     }
 }
 
-fn sample() -> Status {
+pub(super) fn sample() -> Status {
     Status {
         node: "n1".parse().unwrap(),
         cluster: "c".to_owned(),
@@ -82,6 +82,7 @@ fn sample() -> Status {
             warning_seconds: [("node", 1), ("authority", 2)],
         },
         join: None,
+        findings: Vec::new(),
         problems: Vec::new(),
         warnings: Vec::new(),
         notes: Vec::new(),
@@ -99,6 +100,7 @@ fn sample() -> Status {
             regions: Vec::new(),
         },
         problems_without_values: Vec::new(),
+        causes: Causes::default(),
     }
 }
 
