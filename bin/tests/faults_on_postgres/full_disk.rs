@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -124,6 +124,31 @@ async fn a_disk_that_the_journal_has_filled_gets_room_when_the_peer_is_back() {
     cluster.until_value("n2", "SELECT count(*) FROM noise", "45").await;
     until_streaming(&cluster).await;
     cluster.equal(&["t"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_of_the_tables_is_a_problem_until_it_has_room() {
+    let mut cluster = start().await;
+    let disk = SmallDisk::under(&mut cluster).await;
+    let (place, owner) = (
+        disk.filler.with_file_name("tables"),
+        fs::metadata(cluster.data_dir("n1")).unwrap(),
+    );
+    fs::create_dir(&place).unwrap();
+    chown(&place, Some(owner.uid()), Some(owner.gid())).unwrap();
+    cluster
+        .sql("n1", &format!("CREATE TABLESPACE small LOCATION '{}'", place.display()))
+        .await;
+    cluster.sql_alone("n1", "ALTER TABLE t SET TABLESPACE small").await;
+    disk.fill();
+    let many = "INSERT INTO t SELECT n FROM generate_series(2, 2000) AS n";
+    let error = cluster.try_sql("n1", many).await.unwrap_err();
+    assert!(format!("{error:?}").contains("53100"), "{error:?}");
+    let status = until_problem(&cluster, "n1", "no room in tablespace small, so").await;
+    let first = status["findings"][0]["what"].as_str().unwrap();
+    assert!(first.contains("53100"), "{status}");
+    disk.free();
+    until_streaming(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,6 +11,7 @@ mod peers;
 mod problems;
 mod reports;
 mod slot;
+mod tablespaces;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -225,7 +226,9 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     let (now, expiry) = (SystemTime::now(), daemon.keys.current().expiry());
     let (expired, expires) = certificates::trouble(expiry, now);
     let mut causes = Causes::default();
-    let mut problems = problems::problems(daemon, seen.as_ref(), &damaged, &peers, &mut causes);
+    // A full disk may be the cause of any other problem.
+    let mut problems = Vec::from_iter(slot.full_disk());
+    problems.extend(problems::problems(daemon, seen.as_ref(), &damaged, &peers, &mut causes));
     problems.extend(expired.into_iter().chain(slot.silence()));
     let mut problems_without_values = problems.clone();
     for (whole, without_values) in problems::of_rows(daemon) {

@@ -96,6 +96,31 @@ AS $$
 $$;
 REVOKE ALL ON FUNCTION synapse.configuration_files() FROM PUBLIC;
 
+-- The tablespaces of this database in which a temporary file of 300 kB finds no room. It writes no WAL.
+CREATE OR REPLACE FUNCTION synapse.full_tablespaces() RETURNS SETOF text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET work_mem = '64kB' SET temp_tablespaces = '' SET temp_file_limit = -1 SET log_temp_files = -1
+AS $$
+DECLARE
+    tablespace text;
+BEGIN
+    FOR tablespace IN
+        SELECT quote_ident(spcname) FROM pg_tablespace
+         WHERE spcname <> 'pg_global'
+           AND oid IN (SELECT dattablespace FROM pg_database WHERE datname = current_database()
+                       UNION SELECT reltablespace FROM pg_class)
+         ORDER BY 1
+    LOOP
+        BEGIN
+            PERFORM set_config('temp_tablespaces', tablespace, true);
+            PERFORM count(*) FROM generate_series(1, 20000);
+        EXCEPTION WHEN disk_full THEN
+            RETURN NEXT tablespace;
+        END;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION synapse.full_tablespaces() FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION synapse.check_quorum() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

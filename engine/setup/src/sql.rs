@@ -199,6 +199,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.all_oids, synapse.take_oids, synapse.is_importing, \
     synapse.end_own_writes, synapse.cell_settings, synapse.file_settings, synapse.plan_setting, synapse.end_settings, \
     synapse.configuration_files, \
+    synapse.full_tablespaces, \
     synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 
 /// All that only a superuser can create, but for the publication.

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use super::databases::OtherDatabases;
+use super::tablespaces::FullTablespaces;
 
 /// The least time between two readings.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,6 +47,7 @@ struct Reading {
     slot: Option<SlotState>,
     archive: ToArchive,
     advice: Vec<String>,
+    full_disk: Option<String>,
 }
 
 /// The server's side of archiving. A receiver that cannot store hears nothing of it.
@@ -91,6 +93,11 @@ impl SlotWatch {
         })
     }
 
+    /// The problem of a server that has no room for its tables.
+    pub(crate) fn full_disk(&self) -> Option<String> {
+        self.seen.borrow().reading.full_disk.clone()
+    }
+
     /// What an operator should know of the database.
     pub(crate) fn advice(&self) -> Vec<String> {
         self.seen.borrow().reading.advice.clone()
@@ -99,12 +106,13 @@ impl SlotWatch {
     /// Reads the slot when asked, until the daemon stops.
     pub(crate) async fn run(&self, shared: &Arc<Shared>) {
         let (mut client, mut databases) = (None, OtherDatabases::default());
+        let mut tablespaces = FullTablespaces::default();
         let mut failures = Failures::to("read the state of the replication slot").if_lasting();
         let reading = async {
             loop {
                 self.seen.send_modify(|seen| seen.asking_since = Some(Instant::now()));
                 let reading = failures
-                    .note(look(shared, &mut client, &mut databases).await)
+                    .note(look(shared, &mut client, &mut databases, &mut tablespaces).await)
                     .unwrap_or_default();
                 self.seen.send_replace(Seen {
                     at: Some(Instant::now()),
@@ -119,7 +127,12 @@ impl SlotWatch {
     }
 }
 
-async fn look(shared: &Shared, client: &mut Option<Client>, databases: &mut OtherDatabases) -> Result<Reading, Error> {
+async fn look(
+    shared: &Shared,
+    client: &mut Option<Client>,
+    databases: &mut OtherDatabases,
+    tablespaces: &mut FullTablespaces,
+) -> Result<Reading, Error> {
     let connected = match client.take() {
         Some(connected) => connected,
         None => sql::connect(shared, "status").await?,
@@ -140,8 +153,14 @@ async fn look(shared: &Shared, client: &mut Option<Client>, databases: &mut Othe
     );
     advice.extend(databases.warning(&connected).await?);
     advice.extend(consumers(&connected).await?);
+    let full_disk = tablespaces.problem(&connected).await?;
     *client = Some(connected);
-    Ok(Reading { slot, archive, advice })
+    Ok(Reading {
+        slot,
+        archive,
+        advice,
+        full_disk,
+    })
 }
 
 /// A slot of one server shows what that server has written, and not what the cluster has committed.
