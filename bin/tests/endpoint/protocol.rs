@@ -359,7 +359,7 @@ async fn the_console_pauses_resumes_and_kills() {
     // What an administrator has ended is not repeated.
     let pid = clients[0].value("BEGIN; SELECT pg_backend_pid()").await;
     let resume = async {
-        cluster.until_console("n1", "SHOW CONFIG", "(paused,true)").await;
+        cluster.until_console("n1", "SHOW CONFIG", "(paused,true,no)").await;
         has(&cluster.status("n1").await["warnings"].to_string(), "paused");
         cluster.console("n1", "RESUME").await
     };
@@ -367,10 +367,14 @@ async fn the_console_pauses_resumes_and_kills() {
     let mut console = Raw::connect(cluster.port("n1"), &[("user", "postgres"), ("database", "pgbouncer")]).await;
     console.cancel().await;
     console.send("Q PAUSE").await;
-    cluster.until_console("n1", "SHOW CONFIG", "(paused,true)").await;
+    cluster.until_console("n1", "SHOW CONFIG", "(paused,true,no)").await;
     console.cancel().await;
     assert_eq!(console.read("Z").await, "E57014 ZI");
-    has(&console.query("SHOW CONFIG").await, "(paused,false)");
+    // PgBouncer's exporter reads three or four columns, and this key.
+    let config = console.query("SHOW CONFIG").await;
+    for row in ["(paused,false,no)", "(split,false,yes)", "(max_client_conn,"] {
+        has(&config, row);
+    }
     cluster.sql("n1", &format!("SELECT pg_terminate_backend({pid})")).await;
     assert_eq!(clients[0].read("Z").await, "E57P01 closed");
     let _blocker = cluster.blocker("n1").await;

@@ -11,7 +11,7 @@ use super::{Config, ConfigError};
 
 const SECTION: &str = "endpoint";
 /// The keys of `[endpoint]` that only the clients' side reads, and that size nothing at the start.
-const RELOADED: [&str; 20] = [
+pub const RELOADED: [&str; 20] = [
     "pool",
     "pool-size",
     "roles",

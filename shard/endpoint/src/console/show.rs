@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::config::reload::RELOADED;
 use synapse_shard_relay::wire::{FromServer, data_row, put};
 
 use super::{Console, HELP};
@@ -278,7 +279,7 @@ impl Console<'_> {
 
     fn config(&self) -> Table {
         let config = self.endpoint.config();
-        let rows = vec![
+        let mut rows = vec![
             row!["paused", lock(&self.endpoint.cells).paused],
             row!["pool", word(config.pool)],
             row!["pool-size", config.pool_size],
@@ -295,8 +296,14 @@ impl Console<'_> {
             row!["client-memory", config.client_memory.0],
             row!["gather-limit", config.gather_limit.0],
             row!["catalogue", word(self.endpoint.catalog.freshness())],
+            // Exporters know `max-clients` by this name.
+            row!["max_client_conn", config.max_clients],
         ];
-        ("key value", rows)
+        for row in &mut rows {
+            let is_changeable = RELOADED.contains(&row[0].as_str());
+            row.push(if is_changeable { "yes" } else { "no" }.to_owned());
+        }
+        ("key value changeable", rows)
     }
 }
 
