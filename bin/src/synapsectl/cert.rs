@@ -52,6 +52,8 @@ pub(crate) enum Cert {
     },
     /// List the cluster's CAs and the certificates of its nodes and endpoints
     List,
+    /// Print the CA's certificate, with which applications verify an endpoint: the file for sslrootcert
+    Ca,
     /// Give the nodes the key of their CA, so that they renew their certificates and issue those of new nodes
     Adopt {
         /// The directory that `cert init` created
@@ -83,6 +85,11 @@ struct Certificates {
     #[serde(default)]
     endpoints: Vec<NodeRow>,
     revoked: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Authorities {
+    certificates: String,
 }
 
 #[derive(Deserialize)]
@@ -126,6 +133,10 @@ impl Cert {
                     Some(certificates) => certificates.text(),
                     None => "the members are not agreed yet: each node shows the certificate of its [tls]\n".to_owned(),
                 })?;
+            }
+            Cert::Ca => {
+                let (Authorities { certificates }, body) = reach.ask("/v1/certificates/ca")?;
+                output.pass(&body, || certificates)?;
             }
             Cert::Adopt { ca_dir } => return change(reach, output, "adopt", &adoption(&ca_dir)?),
             Cert::Renew { node } => return change(reach, output, "renew", &json!({ "node": node })),

@@ -10,7 +10,7 @@ use crate::{has, start};
 
 /// Each command of `synapsectl` is in one of these four lists. The last is also in the manual.
 const ONLY_READ: &str = "status, health, wait, verify, schema diff, schema status, schema verify, table list, shard list, shard of, shard homes, cell list, \
-    cell verify, cell waits, apply list, conflict list, conflict stats, cert list, node list, writer show, upgrade plan, backup list, \
+    cell verify, cell waits, apply list, conflict list, conflict stats, cert list, cert ca, node list, writer show, upgrade plan, backup list, \
     backup status, role list, token list, audit list, audit verify, import status, import verify, feed list";
 const BY_ROUTES: &str = "table set, table shard, table reference, table unshard, table restore, shard move, shard rebalance, shard pin, \
     shard unpin, shard home, shard pause, shard resume, shard cancel, cell add, cell remove, cell set, cell drain, cell settle, cell restore, apply retry, apply skip, \

@@ -12,6 +12,7 @@ mod children;
 mod commits;
 mod explicit_ids;
 mod failures;
+mod hba;
 mod ids;
 mod keys;
 mod migrations;

@@ -108,6 +108,9 @@ through_proxy() {
   printf 'PROXY TCP4 %s 127.0.0.1 1 2\r\n\0\0\0\x21\0\3\0\0user\0clerk\0database\0app\0\0' "$1" >&3
   head -c 1 <&3
 }
-is R through_proxy 192.0.2.7
+is E through_proxy 192.0.2.7
+echo 'host all all all scram-sha-256' >>pg1/pg_hba.conf
+sql 1 'SELECT pg_reload_conf()'
+soon is R through_proxy 192.0.2.7
 is E through_proxy 198.51.100.7
 says 'server closed the connection' ask "$(endpoint 1)" SELECT

@@ -8,7 +8,10 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 
 /// `None` if there is no such file.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+///
+/// # Errors
+/// When it cannot be read, or is not such JSON.
+pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -17,7 +20,10 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
 }
 
 /// Replaces a file atomically and durably.
-pub(crate) fn replace(dir: &Path, name: &str, mode: u32, bytes: &[u8]) -> io::Result<()> {
+///
+/// # Errors
+/// When it cannot be written.
+pub fn replace(dir: &Path, name: &str, mode: u32, bytes: &[u8]) -> io::Result<()> {
     let target = dir.join(name);
     let (temporary, mut options) = (target.with_extension("tmp"), File::options());
     options.write(true).create(true).truncate(true).mode(mode);

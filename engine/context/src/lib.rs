@@ -25,7 +25,7 @@ pub mod writers;
 
 pub mod clock;
 pub mod endpoint_status;
-mod files;
+pub mod files;
 pub mod growth;
 pub mod idle;
 mod lock_order;

@@ -71,6 +71,7 @@ impl Daemon {
         let cluster = Cluster {
             keys: Arc::clone(&keys),
             addresses: shared.config.cluster.join.clone(),
+            advertised: synapse_engine_membership::own_address(&shared.config),
             own: Some(Arc::clone(&writer.endpoints) as _),
             file: shared.config.file.clone(),
             audit: audit.clone(),

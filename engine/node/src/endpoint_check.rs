@@ -5,6 +5,7 @@ use synapse_engine_context::config::endpoint::Quorum;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::sql;
 use synapse_engine_setup::{Finding, RestartNeeded, WAITS_FOR_ALL_STANDBYS};
+use synapse_engine_writer::hba_finding;
 
 use crate::generation::CAPTURE;
 
@@ -41,6 +42,7 @@ pub async fn endpoint_findings(config: &Config) -> Result<Vec<Finding>, Error> {
             });
         }
     }
+    findings.extend(hba_finding(&client, endpoint).await?);
     for row in client
         .query(UNKNOWN_ROLES, &[&Vec::from_iter(endpoint.roles.keys())])
         .await?

@@ -133,6 +133,11 @@ fn about_the_node() -> Vec<Route> {
             "Certificate authorities, node certificates and revocations",
             certificates::list,
         ),
+        get(
+            "/v1/certificates/ca",
+            "The certificates of the authorities, with which clients verify an endpoint",
+            certificates::authorities,
+        ),
     ]
 }
 

@@ -41,6 +41,7 @@ pub fn run_endpoint(
             Cluster {
                 keys: Arc::clone(&keys),
                 addresses: config.cluster.join,
+                advertised: None,
                 own: None,
                 file: config.file,
                 audit: Audit::of(&config.node.data_dir, config.node.name.as_str()),

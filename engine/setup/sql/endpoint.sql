@@ -1,4 +1,4 @@
--- Provisional commits, quorum commit for one statement, and passwords that follow the writer.
+-- Provisional commits, quorum commit for one statement, passwords that follow the writer, and pg_hba.conf.
 
 CREATE TABLE IF NOT EXISTS synapse.voided (
     origin       text        NOT NULL,
@@ -120,6 +120,36 @@ BEGIN
     RETURN true;
 END $$;
 
+-- pg_hba_file_rules, which only a superuser may read. Options and errors are left out, because they may have passwords.
+CREATE OR REPLACE FUNCTION synapse.hba_rules()
+RETURNS TABLE (file text, line_number int, type text, database text[], user_name text[], address text, netmask text,
+               auth_method text)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT coalesce(to_jsonb(r) ->> 'file_name', current_setting('hba_file')), r.line_number, r.type, r.database,
+           r.user_name, r.address, r.netmask, r.auth_method
+      FROM pg_hba_file_rules r
+$$;
+
+-- The files of those rules, and those that they name with @: the view shows neither quotes nor all options. is_newer
+-- says that a file has changed since the server loaded it.
+CREATE OR REPLACE FUNCTION synapse.hba_files(p_key bytea) RETURNS TABLE (file text, content bytea, is_newer boolean)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT synapse.require_key(p_key);
+    WITH RECURSIVE files (path, depth) AS (
+        SELECT it, 0 FROM (SELECT current_setting('hba_file') UNION SELECT r.file FROM synapse.hba_rules() r) f (it)
+        UNION
+        SELECT CASE WHEN starts_with(name[1], '/') THEN '' ELSE regexp_replace(path, '[^/]*$', '') END || name[1],
+               depth + 1
+          FROM files, encode(pg_read_binary_file(path, 0, 16 << 20, true), 'escape') AS whole,
+               regexp_matches(regexp_replace(whole, '#.*', '', 'gn'), '(?:^|[[:space:],])@([^[:space:],"]+)', 'g') name
+         WHERE depth < 10)
+    SELECT DISTINCT path, pg_read_binary_file(path, 0, 16 << 20, true),
+           (pg_stat_file(path, true)).change BETWEEN pg_conf_load_time() AND clock_timestamp() IS TRUE
+      FROM files;
+$$;
+
 -- A commit keeps its locks while it waits for capture. If decoding needs one, neither would ever go on. Returns the
 -- processes that it has released.
 CREATE OR REPLACE FUNCTION synapse.free_capture(p_key bytea) RETURNS SETOF int
@@ -136,5 +166,5 @@ BEGIN
 END $$;
 
 REVOKE ALL ON FUNCTION synapse.require_all_standbys, synapse.follow_password,
-    synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
+    synapse.hba_rules, synapse.hba_files, synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.provisional, synapse.require_quorum, synapse.execute_with_quorum TO PUBLIC;

@@ -2,6 +2,7 @@
 
 mod answers;
 pub(crate) mod audit;
+mod certificates;
 mod control;
 mod report;
 mod tunnels;
@@ -99,11 +100,12 @@ impl Endpoints {
     }
 
     async fn open(self: &Arc<Self>, tunnel: Tunnel, opening: Opening) -> io::Result<()> {
+        let from = tunnel.stream.get_ref().0.peer_addr()?.ip();
         let mut tunnel: Box<dyn Duplex> = Box::new(tunnel.into_this_runtime()?);
         match opening {
             Opening::Control(number) => {
                 self.connected().insert(number, watch::Sender::default());
-                let ended = self.converse(tunnel).await;
+                let ended = self.converse(tunnel, Some(from)).await;
                 self.connected().remove(&number);
                 ended
             }
@@ -141,7 +143,7 @@ impl Node for Endpoints {
         let (near, far) = duplex(64 << 10);
         self.runtime
             .clone()
-            .spawn(async move { self.converse(Box::new(far)).await });
+            .spawn(async move { self.converse(Box::new(far), None).await });
         Box::new(near)
     }
 

@@ -65,6 +65,7 @@ pub use error::Error;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
 pub use positions::Positions;
+pub use roles::hba::hba_finding;
 pub use sequences::lender::{Lender, Loans};
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;

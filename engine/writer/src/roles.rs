@@ -3,6 +3,7 @@
 //! An endpoint signs in with a key that fits one stored secret. The same password with another salt would fail after a failover.
 
 pub(crate) mod alike;
+pub(crate) mod hba;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -47,11 +48,12 @@ pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
 /// When each role was changed last, as far as the server remembers.
 pub(crate) type Changed = BTreeMap<String, Option<i64>>;
 
-/// Gives this node's roles the writer's passwords.
+/// Gives this node's roles the writer's passwords, and knows from where they may sign in.
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
     /// Roles that can sign in on the writer, and not in the same way here.
     odd: Mutex<Vec<String>>,
+    pub(crate) hba: hba::Hba,
 }
 
 impl Roles {

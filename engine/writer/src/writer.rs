@@ -103,6 +103,7 @@ impl Writer {
                 () = host.sequences.keep_watchdog(local), if serves => {}
                 () = follower::run(host) => {}
                 () = host.roles.follow_passwords(host), if serves => {}
+                () = host.roles.hba.watch(local), if serves => {}
                 () = host.profiles.compare(host), if serves => {}
                 () = local.import.watch(local), if serves => {}
                 () = host.own_port.run(host) => {}

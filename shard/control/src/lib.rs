@@ -24,6 +24,7 @@ mod messages;
 pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
 pub use messages::{
-    Answer, CellsReport, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal,
+    Admission, Answer, Applicant, CellsReport, Channel, Doubt, FromNode, GateState, HbaReport, NodeRequest, Opening,
+    Outcome, Report, Role, Signal,
 };
 pub use synapse_shard_twophase::WriterRequest;

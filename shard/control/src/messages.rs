@@ -1,5 +1,7 @@
 //! The messages of tunnel protocol 1.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId, Origin, Region, VersionVector};
 use synapse_shard_classify::Catalog;
@@ -126,6 +128,67 @@ pub struct Report {
     pub region: Appended<Option<Region>>,
     /// To the farthest member of another region.
     pub round_trip: Appended<std::time::Duration>,
+    /// Its server's `pg_hba.conf`. Only a node that tells of it takes [`NodeRequest::Admit`].
+    pub hba: Appended<Option<HbaReport>>,
+    /// Whether it has the key of the cluster's authority, and takes [`NodeRequest::Certify`].
+    pub certifies: Appended<bool>,
+}
+
+/// What a node has last seen of its server's `pg_hba.conf`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct HbaReport {
+    /// The same on nodes whose lines for clients of endpoints are the same. `None` while it does not know them.
+    pub digest: Option<u64>,
+    /// No line lets a client of another machine in.
+    pub is_local_only: bool,
+    /// What is wrong with it, with a hint.
+    pub trouble: Option<String>,
+}
+
+impl HbaReport {
+    /// What operators are told of a file that [`is_local_only`](HbaReport::is_local_only).
+    pub const LOCAL_ONLY: &str = "lets no client of another machine in through the endpoint; hint: add a line like \
+        `hostssl DATABASE ROLE 10.0.0.0/8 scram-sha-256` on all nodes, and reload them";
+}
+
+/// A client that wants to sign in, as `pg_hba.conf` sees it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Applicant {
+    /// Its role.
+    pub role: String,
+    /// `None` for the console, which counts as the cluster's database.
+    pub database: Option<String>,
+    /// `None` on the machine of an endpoint that has no server. The node knows from where that endpoint connects.
+    pub address: Option<IpAddr>,
+    /// How it has connected.
+    pub channel: Channel,
+}
+
+/// A client's connection to an endpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Channel {
+    /// Without TLS.
+    Clear,
+    /// With TLS, and without a certificate of the client.
+    Encrypted,
+    /// With a certificate of `client-ca`, which has this common name.
+    Certified(Option<String>),
+}
+
+/// What `pg_hba.conf` says of an [`Applicant`], from the least strict to the strictest.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Admission {
+    /// It asks for nothing more.
+    Granted,
+    /// It asks for the role's password.
+    WithPassword,
+    /// It does not admit the client, or the endpoint cannot prove that it does.
+    Refused {
+        /// The message for the client.
+        why: String,
+        /// The way out.
+        hint: String,
+    },
 }
 
 /// What a node knows of a cluster of several cells.
@@ -197,6 +260,10 @@ pub enum NodeRequest {
     KeepsLog(NodeId, u64),
     /// The answer to [`FromNode::List`], in JSON. It gets no answer.
     Entries(u64, Result<Vec<u8>, String>),
+    /// What does `pg_hba.conf` say of this client?
+    Admit(Box<Applicant>),
+    /// The endpoint wants a certificate for these host names and addresses, and the key of this signing request.
+    Certify(Vec<String>, Vec<u8>),
 }
 
 /// What a node answers.
@@ -213,6 +280,9 @@ pub enum Answer {
     Waits(Vec<Wait>),
     /// The request will not succeed when it is asked again.
     Refused(String),
+    Admission(Admission),
+    /// As PEM.
+    Certificate(String),
 }
 
 /// A role of the server.

@@ -32,7 +32,7 @@ use crate::node_pools::Access;
 use crate::reload::Configured;
 use crate::tls::Tls;
 use crate::user::User;
-use crate::{contact, listen, lock, named_roles};
+use crate::{certificate, contact, hba, listen, lock, named_roles};
 
 /// PostgreSQL's grammar recurses in places, and the library has no guard against that. Pages that are not used cost nothing.
 const STACK_BYTES: usize = 128 << 20;
@@ -51,6 +51,8 @@ pub struct Cluster {
     pub keys: Arc<Keys>,
     /// Link addresses to begin with.
     pub addresses: Vec<String>,
+    /// The address at which the other nodes reach its own.
+    pub advertised: Option<String>,
     /// The node in this process.
     pub own: Option<Arc<dyn Node>>,
     /// What it reads again when it is told to.
@@ -174,7 +176,7 @@ impl Endpoint {
     }
 
     async fn serve(self: &Arc<Self>) -> Result<(), Error> {
-        *lock(&self.tls) = Tls::load(&self.config())?;
+        *lock(&self.tls) = Some(Tls::load(&self.config(), &self.cluster.keys)?);
         // A node that is resynced starts again with the configuration of its first start.
         if let Err(why) = self.reload() {
             tracing::warn!(%why, "the endpoint keeps the configuration that it has");
@@ -182,6 +184,7 @@ impl Endpoint {
         synapse_shard_socket::hold_rounds();
         listen::start(self)?;
         tokio::spawn(contact::keep_all(Arc::clone(self)));
+        tokio::spawn(certificate::keep(Arc::clone(self)));
         tokio::spawn(catalog::follow(Arc::clone(self)));
         tokio::spawn(deadlocks::watch(Arc::clone(self)));
         tokio::spawn(named_roles::watch(Arc::clone(self)));
@@ -194,12 +197,16 @@ impl Endpoint {
                 .iter()
                 .flat_map(|node_pools| node_pools.pools())
                 .for_each(|(_, pool)| pool.expire());
-            // The files are read without the lock, which `status` takes.
-            let mut tls = lock(&self.tls).clone();
-            tls.iter_mut()
-                .for_each(|tls| tls.reload(&self.config(), SystemTime::now()));
-            *lock(&self.tls) = tls;
+            self.reload_tls();
         }
+    }
+
+    /// The files are read without the lock, which `status` takes.
+    pub(crate) fn reload_tls(&self) {
+        let mut tls = lock(&self.tls).clone();
+        tls.iter_mut()
+            .for_each(|tls| tls.reload(&self.config(), &self.cluster.keys, SystemTime::now()));
+        *lock(&self.tls) = tls;
     }
 
     /// Counts that find no writer are lost. They only weigh the shards.
@@ -264,7 +271,7 @@ impl Endpoint {
     /// # Errors
     /// When the certificate cannot be used.
     pub fn check(config: &EndpointSection) -> Result<(), Error> {
-        Tls::load(config).map(drop).map_err(Error::from)
+        Tls::check(config).map_err(Error::from)
     }
 
     /// What keeps clients from working although the nodes are well.
@@ -278,9 +285,12 @@ impl Endpoint {
             format!("the endpoint reaches no writer of cell main, and cell {cell} takes its logins; hint: start the nodes of main")
         });
         let refusal = lock(&self.refusal).clone().filter(|(at, _)| at.elapsed() < TOLD_FOR);
+        let config = self.config();
+        let of_hba = hba::warnings(&lock(&self.cells), &config);
         paused
             .into_iter()
             .chain(away)
+            .chain(of_hba)
             .chain(self.reload_warning())
             .chain(lock(&self.unknown_roles).clone())
             .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
@@ -297,10 +307,10 @@ impl Endpoint {
         *refusal = Some((Instant::now(), what));
     }
 
-    /// When the certificate that clients see expires.
+    /// When `[endpoint] certificate` expires.
     #[must_use]
     pub fn expiry(&self) -> Option<SystemTime> {
-        lock(&self.tls).as_ref().map(|tls| tls.expires)
+        lock(&self.tls).as_ref().and_then(Tls::configured_until)
     }
 
     /// Why a transaction would have to wait now.

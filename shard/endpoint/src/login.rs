@@ -1,4 +1,4 @@
-//! Signs a client in, with the secret that the server has.
+//! Signs a client in, by the server's `pg_hba.conf` and with the secret that the server has.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_audit::{Act, Outcome};
-use synapse_engine_context::config::access::{CONSOLE, Login as Proof};
+use synapse_engine_context::config::access::{CONSOLE, Hba, Login as Proof, Rule};
 use synapse_engine_context::config::endpoint::Auth;
 use synapse_engine_identity::CellName;
-use synapse_shard_control::{Answer, NodeRequest, Report, Role};
+use synapse_shard_control::{Admission, Answer, Applicant, Channel, NodeRequest, Report, Role};
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromClient, FromServer, text};
 use synapse_wal_retry::poll;
@@ -25,7 +25,7 @@ use crate::pool::{Error, read_message, write_all, write_message};
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::user::User;
-use crate::{Endpoint, agent, console, lock, other_database, proxy};
+use crate::{Endpoint, agent, console, hba, lock, other_database, proxy};
 
 /// How long a client may take for each half of its login.
 const LOGIN_MAX: Duration = Duration::from_secs(15);
@@ -157,8 +157,8 @@ impl Login<'_> {
         }
     }
 
-    /// What the rules ask of this client, once it has shown all but a password.
-    fn rule(&self, startup: &Startup) -> Result<Proof, Problem> {
+    /// What the rules ask of this client, once it has shown all but a password, and what `pg_hba.conf` is to be asked.
+    fn rule(&self, startup: &Startup) -> Result<(Proof, Option<Applicant>), Problem> {
         let (config, Startup { role, database, .. }) = (self.endpoint.config(), startup);
         if config.require_tls && self.arrival.tls.is_none() {
             return Err(Problem::new("28000", "the endpoint requires TLS").hint("Connect with sslmode=verify-full."));
@@ -167,19 +167,26 @@ impl Login<'_> {
             self.address.ip().to_canonical(),
             "See [[endpoint.rules]] in the configuration of this endpoint.",
         );
-        match Proof::of(&config.rules, address, role, database) {
+        let (proof, hba) = Rule::of(&config.rules, address, role, database);
+        let applicant = (hba == Hba::Applies).then(|| Applicant {
+            role: role.clone(),
+            database: Some(database.clone()).filter(|it| !CONSOLE.contains(&it.as_str())),
+            address: Some(address).filter(|it| !it.is_loopback() || self.endpoint.cluster.own.is_some()),
+            channel: self.arrival.channel.clone(),
+        });
+        match proof {
             Proof::Reject => {
                 let what = format!(
                     "no rule of the endpoint admits host \"{address}\", user \"{role}\", database \"{database}\""
                 );
                 Err(Problem::new("28000", what).hint(hint))
             }
-            Proof::Certificate | Proof::Both if self.arrival.certified.as_ref() != Some(role) => {
+            Proof::Certificate | Proof::Both if self.arrival.channel != Channel::Certified(Some(role.clone())) => {
                 let what = format!("certificate authentication failed for user \"{role}\"");
                 Err(Problem::new("28000", what)
                     .hint("Connect with sslcert and sslkey of a certificate whose common name is the role."))
             }
-            proof @ (Proof::Password | Proof::Certificate | Proof::Both) => Ok(proof),
+            Proof::Password | Proof::Certificate | Proof::Both => Ok((proof, applicant)),
         }
     }
 
@@ -188,7 +195,7 @@ impl Login<'_> {
         let (config, is_console) = (endpoint.config(), CONSOLE.contains(&startup.database.as_str()));
         let records = startup.settings.get("synapse.audit").is_some();
         write_all(&mut self.arrival.socket, &startup.negotiation).await?;
-        let proof = self.rule(startup)?;
+        let (proof, applicant) = self.rule(startup)?;
         // With this SQLSTATE, before the password, libpq goes on to its next host.
         let not_now = |why: &str| {
             Problem::new("57P03", why)
@@ -201,10 +208,11 @@ impl Login<'_> {
         if !cell.is_main() && !lock(&endpoint.cells).has(cell) {
             return Err(not_now(&format!("this endpoint knows no cell {cell}")).into());
         }
-        let look = || look_up(endpoint, startup.cell, name, (!is_console && !records).then_some(port));
+        let port = (!is_console && !records).then_some(port);
+        let look = || look_up(endpoint, startup.cell, (name, applicant.as_ref()), port);
         let limit = config.wait_timeout.min(config.failover_after * FAILOVER);
         let found = timeout(limit, poll("a node that takes logins", RETRY_DELAY, look)).await;
-        let (report, role) = found
+        let (report, role, admission) = found
             .ok()
             .flatten()
             .ok_or_else(|| not_now("this endpoint reaches no node that can serve it"))?;
@@ -215,14 +223,9 @@ impl Login<'_> {
                 .into());
         }
         let database = &report.database;
-        let key = match config.auth {
-            Auth::Trust => None,
-            Auth::Scram if proof == Proof::Certificate => None,
-            Auth::Scram => Some(
-                timeout(LOGIN_MAX, self.verify(name, role.as_ref()))
-                    .await
-                    .map_err(io::Error::from)??,
-            ),
+        let key = match needs_password(admission, config.auth, proof)? {
+            true => Some(self.verify_in_time(name, role.as_ref()).await?),
+            false => None,
         };
         // The server knows who may use its other databases.
         let is_other = !is_console && startup.database != *database;
@@ -250,6 +253,11 @@ impl Login<'_> {
             (false, false, false) => return Ok(Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key))),
         }
         Ok(Admitted::Console)
+    }
+
+    async fn verify_in_time(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {
+        let verified = timeout(LOGIN_MAX, self.verify(name, role)).await;
+        verified.map_err(io::Error::from)?
     }
 
     async fn verify(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {
@@ -292,6 +300,15 @@ impl Login<'_> {
     }
 }
 
+/// A client has to show all that `pg_hba.conf` and the endpoint ask for.
+fn needs_password(admission: Admission, auth: Auth, proof: Proof) -> Result<bool, Problem> {
+    match admission {
+        Admission::Refused { why, hint } => Err(Problem::new("28000", why).hint(&hint)),
+        Admission::WithPassword => Ok(true),
+        Admission::Granted => Ok(auth == Auth::Scram && proof != Proof::Certificate),
+    }
+}
+
 /// The role, if it may use the database.
 pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Result<Role, Problem> {
     match role.filter(|role| role.may_log_in) {
@@ -307,27 +324,36 @@ pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Resul
     }
 }
 
-/// The role and the node that has told of it, if `port` has a node. Nothing is cached, so a changed password counts at once.
+/// The role, the node that has told of it, and the verdict of `pg_hba.conf`, if `port` has a node.
+/// Nothing is cached, so a changed password counts at once.
 /// All clients of an endpoint ask the same cell, so a role is the same for them. Only while that has no node does a client's own
 /// cell answer.
 async fn look_up(
     endpoint: &Endpoint,
     own: Option<CellName>,
-    name: &str,
+    (name, applicant): (&str, Option<&Applicant>),
     port: Option<Access>,
-) -> Option<(Arc<Report>, Option<Role>)> {
-    let (contact, report) = {
+) -> Option<(Arc<Report>, Option<Role>, Admission)> {
+    let (contact, report, with_rules) = {
         let mut cells = lock(&endpoint.cells);
         let (any, own_answers) = (cells.near.unwrap_or(cells.any), cells.is_main_away());
         let is_ready = cells.paused || port.is_none_or(|port| cells.serves(own.unwrap_or(any), port));
         let is_ready = is_ready || cells.of(any).hands_over();
         let informant = cells.of(any).informant();
         let informant = informant.or_else(|| cells.of(own.filter(|_| own_answers)?).informant());
-        informant.filter(|_| is_ready)?
+        let (contact, report) = informant.filter(|_| is_ready)?;
+        let with_rules = hba::nodes_to_ask(&mut cells, report.cell.0, own);
+        (contact, report, with_rules)
     };
     let (limit, question) = (endpoint.config().failover_after * 2, NodeRequest::Role(name.to_owned()));
-    let Answer::Role(role) = contact.ask_within(limit, question).await? else {
+    let admission = async {
+        match applicant {
+            Some(applicant) => hba::ask(&with_rules, applicant, limit).await,
+            None => Some(Admission::Granted),
+        }
+    };
+    let (Some(Answer::Role(role)), admission) = tokio::join!(contact.ask_within(limit, question), admission) else {
         return None;
     };
-    Some((report, role))
+    Some((report, role, admission?))
 }

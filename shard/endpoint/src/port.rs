@@ -298,6 +298,8 @@ impl Node for Gate {
             | Answer::Position(_)
             | Answer::Outcome(_)
             | Answer::Types(_)
+            | Answer::Admission(_)
+            | Answer::Certificate(_)
             | Answer::Waits(_) => None,
         }
     }

@@ -56,7 +56,7 @@ impl Endpoint {
             return Ok(Vec::new());
         };
         let read = file.reload().map_err(NotReloaded::from);
-        let read = read.and_then(|reloaded| Ok((Tls::load(&reloaded.endpoint)?, reloaded)));
+        let read = read.and_then(|reloaded| Ok((Tls::load(&reloaded.endpoint, &self.cluster.keys)?, reloaded)));
         let (tls, Reloaded { endpoint: new, pending }) = read.inspect_err(|_| {
             // The reason may quote a line with a password.
             let warning = "the configuration is wrong, and was not reloaded; hint: `synapsed --check` says why";
@@ -65,9 +65,9 @@ impl Endpoint {
         let old = self.config();
         // The usual check of the same files keeps a certificate that is better than theirs.
         if (&old.certificate, &old.key, &old.client_ca) != (&new.certificate, &new.key, &new.client_ca) {
-            *lock(&self.tls) = tls;
+            *lock(&self.tls) = Some(tls);
         } else if let Some(tls) = &mut *lock(&self.tls) {
-            tls.reload(&new, SystemTime::now());
+            tls.reload(&new, &self.cluster.keys, SystemTime::now());
         }
         let mut configured = lock(&self.configured);
         configured.config = Arc::new(new.clone());

@@ -4,6 +4,7 @@ use std::io;
 
 use synapse_engine_identity::CellName;
 use synapse_engine_transport::cert::common_name;
+use synapse_shard_control::Channel;
 use synapse_shard_relay::wire::{FromServer, put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use synapse_shard_socket::Socket;
@@ -39,8 +40,7 @@ pub(crate) struct Arrival {
     pub(crate) socket: Box<dyn Duplex>,
     /// `None` in clear text.
     pub(crate) tls: Option<Tls>,
-    /// The common name of its certificate.
-    pub(crate) certified: Option<String>,
+    pub(crate) channel: Channel,
 }
 
 #[derive(Debug, Default)]
@@ -66,17 +66,14 @@ pub(crate) async fn arrive(
 ) -> io::Result<Option<(Arrival, Result<Startup, Problem>)>> {
     let (mut offered, mut tls, mut first) = (lock(&endpoint.tls).clone(), None, [0]);
     socket.peek(&mut first).await?;
-    let mut certified = None;
+    let mut channel = Channel::Clear;
     let (mut socket, mut shakes_hands): (Box<dyn Duplex>, _) =
         (Box::new(Socket::of_tcp(socket)?), first == [HANDSHAKE]);
     loop {
         if let Some(offered) = offered.take_if(|_| shakes_hands) {
             let stream = offered.acceptor.accept(socket).await?;
-            certified = stream
-                .get_ref()
-                .1
-                .peer_certificates()
-                .and_then(|chain| common_name(chain.first()?));
+            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            channel = shown.map_or(Channel::Encrypted, |own| Channel::Certified(common_name(own)));
             (socket, tls) = (Box::new(stream) as _, Some(offered));
         }
         let length = Some(socket.read_u32().await?).filter(|length| (8..=PACKET_BYTES_MAX).contains(length));
@@ -94,7 +91,7 @@ pub(crate) async fn arrive(
                 return tokio::io::AsyncWriteExt::shutdown(&mut socket).await.map(|()| None);
             }
             _ => {
-                let arrival = Arrival { socket, tls, certified };
+                let arrival = Arrival { socket, tls, channel };
                 return Ok(Some((arrival, Startup::parse(code, &body))));
             }
         }

@@ -12,6 +12,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_context::error::Error;
+use synapse_engine_transport::Keys;
 use synapse_engine_transport::cert::expires;
 use synapse_wal_client::tls::{provider, server_end_point};
 use tokio_rustls::TlsAcceptor;
@@ -41,16 +42,36 @@ pub(crate) struct Tls {
     pub(crate) acceptor: TlsAcceptor,
     /// What SCRAM is bound to.
     pub(crate) end_point: Option<Vec<u8>>,
-    pub(crate) expires: SystemTime,
+    expires: SystemTime,
+    /// It is that of `[endpoint] certificate`. Any other is renewed with the node's, which has its own warnings.
+    is_configured: bool,
     /// Why the files have not replaced it.
     kept: Option<String>,
 }
 
 impl Tls {
-    pub(crate) fn load(config: &EndpointSection) -> Result<Option<Self>, Unusable> {
-        let (Some(certificate), Some(key)) = (&config.certificate, &config.key) else {
-            return Ok(None);
-        };
+    /// That of the configuration, or else the one that the cluster has issued for clients, or else the node's own. The last
+    /// gives a client nothing of a node: the key stays here, and links speak another protocol, which ALPN tells apart.
+    pub(crate) fn load(config: &EndpointSection, keys: &Keys) -> Result<Self, Unusable> {
+        match (&config.certificate, &config.key, keys.issued().for_clients()) {
+            (Some(certificate), Some(key), _) => Tls::of(config, certificate, key),
+            (_, _, Some(both)) => Tls::of(config, &both, &both),
+            (_, _, None) => {
+                let node = keys.current();
+                Tls::of(config, node.source(), node.key_source())
+            }
+        }
+    }
+
+    /// Tries the files that the configuration names.
+    pub(crate) fn check(config: &EndpointSection) -> Result<(), Unusable> {
+        match (&config.certificate, &config.key) {
+            (Some(certificate), Some(key)) => Tls::of(config, certificate, key).map(drop),
+            _ => clients(config).map(drop),
+        }
+    }
+
+    fn of(config: &EndpointSection, certificate: &Path, key: &Path) -> Result<Self, Unusable> {
         let unusable = |path: &Path, why: Cause| Unusable { path: path.into(), why };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
         let chain = chain.map_err(|error| unusable(certificate, error.into()))?;
@@ -60,10 +81,7 @@ impl Tls {
             .ok_or_else(|| unusable(certificate, "it has no certificate".into()))?;
         let end_point = server_end_point(own);
         let expires = expires(own).map_err(|why| unusable(certificate, why.into()))?;
-        let clients = match &config.client_ca {
-            Some(path) => verifier(path).map_err(|why| unusable(path, why))?,
-            None => WebPkiClientVerifier::no_client_auth(),
-        };
+        let clients = clients(config)?;
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| {
@@ -77,20 +95,24 @@ impl Tls {
             })?;
         server.alpn_protocols = vec![b"postgresql".to_vec()];
         server.send_tls13_tickets = 0;
-        Ok(Some(Tls {
+        Ok(Tls {
             acceptor: Arc::new(server).into(),
             end_point,
             expires,
+            is_configured: config.certificate.is_some(),
             kept: None,
-        }))
+        })
+    }
+
+    pub(crate) fn configured_until(&self) -> Option<SystemTime> {
+        self.is_configured.then_some(self.expires)
     }
 
     /// Reads the files again. It stays if they are worse.
-    pub(crate) fn reload(&mut self, config: &EndpointSection, now: SystemTime) {
-        let why = match Tls::load(config) {
-            Ok(Some(new)) if new.expires < now && now <= self.expires => "the one in its file has expired".to_owned(),
-            Ok(Some(new)) => return *self = new,
-            Ok(None) => return,
+    pub(crate) fn reload(&mut self, config: &EndpointSection, keys: &Keys, now: SystemTime) {
+        let why = match Tls::load(config, keys) {
+            Ok(new) if new.expires < now && now <= self.expires => "the one in its file has expired".to_owned(),
+            Ok(new) => return *self = new,
             Err(error) => error.to_string(),
         };
         if self.kept.replace(why.clone()).as_ref() != Some(&why) {
@@ -111,7 +133,7 @@ impl Tls {
         };
         let kept = self.kept.as_ref();
         let kept = kept.map(|why| format!("the endpoint keeps the certificate that it has: {why}"));
-        end.into_iter().chain(kept)
+        end.filter(|_| self.is_configured).into_iter().chain(kept)
     }
 }
 
@@ -126,6 +148,16 @@ fn resolver(
         return Err(InconsistentKeys::KeyMismatch.into());
     }
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+}
+
+fn clients(config: &EndpointSection) -> Result<Arc<dyn ClientCertVerifier>, Unusable> {
+    match &config.client_ca {
+        Some(path) => verifier(path).map_err(|why| Unusable {
+            path: path.clone(),
+            why,
+        }),
+        None => Ok(WebPkiClientVerifier::no_client_auth()),
+    }
 }
 
 /// The rules say who needs a certificate. One that is shown must be valid.

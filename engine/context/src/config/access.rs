@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use super::endpoint::Auth;
+use super::endpoint::{Auth, EndpointSection};
 
 /// The names of an endpoint's console. Scripts that were written for PgBouncer use the second.
 pub const CONSOLE: [&str; 2] = ["synapse_console", "pgbouncer"];
@@ -49,9 +49,32 @@ pub struct Rule {
     pub databases: Option<Vec<String>>,
     /// What it has to show.
     pub login: Login,
+    /// Whether this rule decides alone. Otherwise `pg_hba.conf` has to admit the client too.
+    #[serde(default)]
+    pub ignore_pg_hba: bool,
 }
 
 impl Rule {
+    /// The first rule that matches decides. If there are rules and none matches, the client is refused.
+    pub fn of(rules: &[Rule], address: IpAddr, role: &str, database: &str) -> (Login, Hba) {
+        let has =
+            |names: &Option<Vec<String>>, name: &str| names.as_ref().is_none_or(|all| all.iter().any(|it| it == name));
+        let matches = |rule: &&Rule| {
+            let is_from = rule
+                .from
+                .as_ref()
+                .is_none_or(|all| all.iter().any(|it| it.contains(address)));
+            let is_console = CONSOLE.contains(&database) && CONSOLE.iter().any(|it| has(&rule.databases, it));
+            is_from && has(&rule.roles, role) && (is_console || has(&rule.databases, database))
+        };
+        match rules.iter().find(matches) {
+            Some(rule) if rule.ignore_pg_hba => (rule.login, Hba::Ignored),
+            Some(rule) => (rule.login, Hba::Applies),
+            None if rules.is_empty() => (Login::Password, Hba::Applies),
+            None => (Login::Reject, Hba::Applies),
+        }
+    }
+
     /// Refuses what would silently mean something else than it seems to.
     pub(super) fn check(&self, auth: Auth) -> Result<(), &'static str> {
         if self.roles.iter().chain(&self.databases).flatten().any(|it| it == "all") {
@@ -68,7 +91,7 @@ impl Rule {
 
 /// A list that a template has left empty must not let everybody in.
 pub(super) fn some_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Rule>, D::Error> {
-    let why = "the list is empty; hint: leave it out to let every role sign in, or write [{ login = \"reject\" }]";
+    let why = "the list is empty; hint: leave it out to let pg_hba.conf decide, or write [{ login = \"reject\" }]";
     let rules = Vec::deserialize(deserializer)?;
     Some(rules)
         .filter(|it| !it.is_empty())
@@ -90,27 +113,25 @@ pub enum Login {
 }
 
 impl Login {
-    /// The first rule that matches decides. If there are rules and none matches, the client is refused.
-    pub fn of(rules: &[Rule], address: IpAddr, role: &str, database: &str) -> Login {
-        let has =
-            |names: &Option<Vec<String>>, name: &str| names.as_ref().is_none_or(|all| all.iter().any(|it| it == name));
-        let matches = |rule: &&Rule| {
-            let is_from = rule
-                .from
-                .as_ref()
-                .is_none_or(|all| all.iter().any(|it| it.contains(address)));
-            let is_console = CONSOLE.contains(&database) && CONSOLE.iter().any(|it| has(&rule.databases, it));
-            is_from && has(&rule.roles, role) && (is_console || has(&rule.databases, database))
-        };
-        match rules.iter().find(matches) {
-            Some(rule) => rule.login,
-            None if rules.is_empty() => Login::Password,
-            None => Login::Reject,
-        }
-    }
-
     /// Whether the client needs a certificate.
     pub const fn needs_certificate(self) -> bool {
         matches!(self, Login::Certificate | Login::Both)
+    }
+}
+
+/// Whether `pg_hba.conf` has to admit a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Hba {
+    Applies,
+    Ignored,
+}
+
+impl EndpointSection {
+    /// Whether clients of other machines can reach it, and none of them gets in without a line of `pg_hba.conf`.
+    pub fn needs_remote_hba(&self) -> bool {
+        let mut ports = self.listen.iter().chain(&self.read_listen);
+        let is_on_network = ports.any(|it| !it.ip().is_loopback() || !self.proxy_from.is_empty());
+        is_on_network && !self.rules.iter().any(|rule| rule.ignore_pg_hba)
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 use synapse_engine_transport::ClusterName;
+use synapse_engine_transport::cert::is_host;
 
 use super::access::{Network, Rule, some_rules};
 use super::reload::File;
@@ -92,6 +93,8 @@ pub struct EndpointSection {
     pub certificate: Option<PathBuf>,
     /// Its key.
     pub key: Option<PathBuf>,
+    /// Further names and addresses for the certificate that the cluster issues in its place.
+    pub certificate_names: Vec<String>,
     /// Whether clients without TLS are refused.
     pub require_tls: bool,
     /// The authorities of clients' certificates.
@@ -200,6 +203,7 @@ impl Default for EndpointSection {
             follow_passwords: true,
             certificate: None,
             key: None,
+            certificate_names: Vec::new(),
             require_tls: false,
         }
     }
@@ -230,11 +234,18 @@ impl EndpointSection {
             return Err("[endpoint] auth = \"trust\": expected loopback addresses only, and no proxy-from".to_owned());
         }
         self.rules.iter().try_for_each(|rule| rule.check(self.auth))?;
-        if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
-            return Err("[endpoint] TLS needs both certificate and key".to_owned());
+        if self.certificate.is_some() != self.key.is_some() {
+            return Err("[endpoint] certificate and key need each other; hint: name both, or neither".to_owned());
         }
-        if self.client_ca.is_some() && self.key.is_none() {
-            return Err("[endpoint] client-ca needs certificate and key".to_owned());
+        if self.key.is_some() && !self.certificate_names.is_empty() {
+            return Err(
+                "[endpoint] certificate-names cannot change a certificate of yours; hint: leave one out".to_owned(),
+            );
+        }
+        if let Some(name) = self.certificate_names.iter().find(|name| !is_host(name)) {
+            return Err(format!(
+                "[endpoint] certificate-names: {name:?} is no host name or address"
+            ));
         }
         if self.client_ca.is_none() && self.rules.iter().any(|rule| rule.login.needs_certificate()) {
             return Err("[[endpoint.rules]] ask for a certificate; hint: name its authority in client-ca".to_owned());

@@ -11,7 +11,7 @@ use super::{Config, ConfigError};
 
 const SECTION: &str = "endpoint";
 /// The keys of `[endpoint]` that only the clients' side reads, and that size nothing at the start.
-pub const RELOADED: [&str; 20] = [
+pub const RELOADED: [&str; 21] = [
     "pool",
     "pool-size",
     "roles",
@@ -30,6 +30,7 @@ pub const RELOADED: [&str; 20] = [
     "proxy-from",
     "certificate",
     "key",
+    "certificate-names",
     "client-ca",
     "require-tls",
 ];

@@ -210,7 +210,8 @@ fn the_example_shows_the_defaults_of_an_endpoint_and_unsafe_ones_are_refused() {
     );
     for wrong in [
         "auth = 'trust'\nlisten = '0.0.0.0:1'",
-        "require-tls = true",
+        "key = 'server.key'",
+        "certificate-names = ['db:5000']",
         "failover-after = '1ms'",
         "pool-size = 0",
     ] {

@@ -23,6 +23,17 @@ pub(crate) async fn list(daemon: Arc<Daemon>) -> Json<Option<CertificatesView>> 
     Json(daemon.membership.certificates())
 }
 
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Authorities {
+    /// Those that this node trusts, as PEM.
+    certificates: String,
+}
+
+pub(crate) async fn authorities(daemon: Arc<Daemon>) -> Json<Authorities> {
+    let certificates = daemon.keys.current().authorities_pem();
+    Json(Authorities { certificates })
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AddRequest {

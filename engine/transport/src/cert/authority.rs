@@ -1,7 +1,8 @@
 use std::path::Path;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -9,7 +10,7 @@ use synapse_engine_identity::Fingerprint;
 
 use super::{
     CA_CERTIFICATE, CA_KEY, ClusterName, Flaw, Leaf, PeerName, ValidFor, Validity, both_sides, files, fingerprint,
-    leaf_parameters, name, parameters, uri,
+    host, leaf_parameters, name, parameters, uri,
 };
 use crate::{Error, Result};
 
@@ -93,6 +94,22 @@ impl Authority {
             usages: both_sides(),
         };
         let certificate = leaf_parameters(&leaf)?.signed_by(&request.public_key, &self.issuer()?);
+        Ok(certificate.map_err(wrong)?.pem())
+    }
+
+    /// Issues the certificate that an endpoint shows to applications, for these host names and addresses. Returns it as PEM.
+    ///
+    /// # Errors
+    /// Those of [`certify`](Authority::certify), and [`Error::Certificate`] when a name is invalid.
+    pub fn certify_for_clients(&self, hosts: &[String], request: &[u8], valid: ValidFor) -> Result<String> {
+        let wrong = |e: rcgen::Error| Error::unusable("the request of an endpoint", e);
+        let request = CertificateSigningRequestParams::from_der(&request.into()).map_err(wrong)?;
+        let mut params = parameters("SynapseDB endpoint", Validity::starting_now(valid));
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        params.subject_alt_names = hosts.iter().map(|name| host(name)).collect::<Result<_>>()?;
+        let certificate = params.signed_by(&request.public_key, &self.issuer()?);
         Ok(certificate.map_err(wrong)?.pem())
     }
 }

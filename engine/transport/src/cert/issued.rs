@@ -1,14 +1,16 @@
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::files::{self, Secrecy};
-use super::{Authority, PeerName, Request, ValidFor, fingerprint, pem};
+use super::{Authority, PeerName, Request, ValidFor, describe, fingerprint, pem};
 use crate::{Error, Result, Trust};
 
 /// The certificate that the cluster has issued to a node, in a directory of the node's data: `node.pem`, with the key, and
-/// `authorities.pem`, with the certificates of the authorities that it trusts.
+/// `authorities.pem`, with the certificates of the authorities that it trusts. `endpoint.pem` has the key and the
+/// certificate that its endpoint shows to applications.
 #[derive(Clone, Debug)]
 pub struct Issued {
     directory: PathBuf,
@@ -17,6 +19,7 @@ pub struct Issued {
 const OWN: &str = "node.pem";
 const AUTHORITIES: &str = "authorities.pem";
 const AUTHORITY: &str = "authority.pem";
+const FOR_CLIENTS: &str = "endpoint.pem";
 const PEERS: &str = "peers";
 
 impl Issued {
@@ -49,6 +52,31 @@ impl Issued {
     pub fn store(&self, request: &Request, certificate: &str) -> Result<()> {
         let text = format!("{}{certificate}", request.key);
         files::replace(&self.directory, OWN, &text, Secrecy::Private)
+    }
+
+    /// The file with the key and the certificate for applications, if there is one.
+    #[must_use]
+    pub fn for_clients(&self) -> Option<PathBuf> {
+        Some(self.directory.join(FOR_CLIENTS)).filter(|file| file.is_file())
+    }
+
+    /// Stores those. `purpose` is a line that says what they were made for.
+    ///
+    /// # Errors
+    /// [`Error::File`] when writing fails.
+    pub fn store_for_clients(&self, purpose: &str, request: &Request, certificate: &str) -> Result<()> {
+        let text = format!("{purpose}\n{}{certificate}", request.key);
+        files::replace(&self.directory, FOR_CLIENTS, &text, Secrecy::Private)
+    }
+
+    /// Whether the certificate for applications was made for this purpose, and is not due for renewal.
+    ///
+    /// # Errors
+    /// [`Error::File`] when reading fails.
+    pub fn serves_clients(&self, purpose: &str, now: SystemTime) -> Result<bool> {
+        let text = files::read_if_there(&self.directory.join(FOR_CLIENTS))?.unwrap_or_default();
+        let is_young = describe(&text).is_ok_and(|(_, lifetime)| !lifetime.is_old(now));
+        Ok(is_young && text.lines().next() == Some(purpose))
     }
 
     /// Keeps the authorities that this node trusts from now on, also after a restart in which it knows nothing else.

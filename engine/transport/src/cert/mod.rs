@@ -1,7 +1,8 @@
 //! A cluster's own certificate authority and the certificates of its nodes.
 //!
 //! All certificates begin an hour in the past, because clocks differ. A node's certificate contains
-//! `synapse://cluster/node`, and serves for both client and server.
+//! `synapse://cluster/node`, and serves for both client and server. The one that an endpoint shows to applications has
+//! no such name and serves only a server, so no link accepts it.
 
 mod authority;
 mod files;
@@ -25,7 +26,7 @@ use files::Secrecy;
 pub use flaw::Flaw;
 pub use issued::Issued;
 pub use lifetime::{InvalidValidity, Lifetime, ValidFor};
-pub use name::{ClusterName, InvalidClusterName, PeerName, common_name, expires};
+pub use name::{ClusterName, InvalidClusterName, PeerName, common_name, expires, is_host};
 
 /// File name of the authority's certificate, which every node needs.
 pub const CA_CERTIFICATE: &str = "ca.crt";
@@ -123,12 +124,16 @@ fn leaf_parameters(leaf: &Leaf) -> Result<CertificateParams> {
     params.use_authority_key_identifier_extension = true;
     params.subject_alt_names = vec![uri(leaf.name.to_string())?];
     for san in &leaf.sans {
-        params.subject_alt_names.push(match san.parse::<IpAddr>() {
-            Ok(address) => SanType::IpAddress(address),
-            Err(_) => SanType::DnsName(san.as_str().try_into().map_err(|e| Error::unusable(san, e))?),
-        });
+        params.subject_alt_names.push(host(san)?);
     }
     Ok(params)
+}
+
+fn host(name: &str) -> Result<SanType> {
+    Ok(match name.parse::<IpAddr>() {
+        Ok(address) => SanType::IpAddress(address),
+        Err(_) => SanType::DnsName(name.try_into().map_err(|e| Error::unusable(name, e))?),
+    })
 }
 
 fn parameters(common_name: &str, validity: Validity) -> CertificateParams {

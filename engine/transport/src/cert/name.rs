@@ -1,7 +1,7 @@
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, ServerName};
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::NodeId;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -75,6 +75,12 @@ impl PeerName {
             node: node.parse()?,
         })
     }
+}
+
+/// Whether a certificate can be valid for this: an address, or a host name, which may begin with `*.`.
+#[must_use]
+pub fn is_host(name: &str) -> bool {
+    ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_ok()
 }
 
 /// When a certificate expires.

@@ -52,6 +52,7 @@ pub struct TlsMaterial {
     expiry: Expiry,
     shown: Credentials,
     source: PathBuf,
+    key_source: PathBuf,
 }
 
 /// When the certificates of a node expire. Nobody links to it after that.
@@ -145,6 +146,7 @@ impl TlsMaterial {
             expiry,
             shown,
             source: certificate,
+            key_source: key,
         })
     }
 
@@ -170,6 +172,12 @@ impl TlsMaterial {
     #[must_use]
     pub fn source(&self) -> &Path {
         &self.source
+    }
+
+    /// The file of its key.
+    #[must_use]
+    pub fn key_source(&self) -> &Path {
+        &self.key_source
     }
 
     /// The authorities that this node trusts.

@@ -1,12 +1,13 @@
 //! Answers the requests of endpoints.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::Writes;
 use synapse_engine_context::sql;
 use synapse_shard_control::{Answer, NodeRequest};
 
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, certificates};
 use crate::error::Error;
 use crate::{catalog, outcome, roles};
 
@@ -15,7 +16,7 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(50);
 
 impl Endpoints {
     /// Hands a request to the part that knows the answer. `None` for a request that has no answer.
-    pub(super) async fn answer(&self, question: NodeRequest) -> Result<Option<Answer>, Error> {
+    pub(super) async fn answer(&self, question: NodeRequest, peer: Option<IpAddr>) -> Result<Option<Answer>, Error> {
         let (host, local) = (&*self.host, &*self.host.local);
         Ok(Some(match question {
             NodeRequest::Ping
@@ -37,6 +38,11 @@ impl Endpoints {
                 return Ok(None);
             }
             NodeRequest::Role(name) => Answer::Role(roles::role(local, &name).await?),
+            NodeRequest::Admit(applicant) => {
+                let address = applicant.address.or(peer).unwrap_or(Ipv4Addr::LOCALHOST.into());
+                Answer::Admission(host.roles.hba.admit(local, *applicant, address).await?)
+            }
+            NodeRequest::Certify(hosts, request) => certificates::issue(local, &hosts, &request, peer),
             NodeRequest::Catalog => Answer::Catalog(Box::new(self.catalog.catalog(host).await?)),
             NodeRequest::Types => Answer::Types(catalog::types(local).await?),
             NodeRequest::Position => {

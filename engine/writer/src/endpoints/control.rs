@@ -1,6 +1,7 @@
 //! The control connection of an endpoint: its requests come in, and answers, signals and reports go out.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::error::Error;
 const ANSWERING_MAX: usize = 256;
 
 impl Endpoints {
-    pub(super) async fn converse(&self, connection: Box<dyn Duplex>) -> io::Result<()> {
+    /// `peer` is the endpoint's address, unless it runs in this process.
+    pub(super) async fn converse(&self, connection: Box<dyn Duplex>, peer: Option<IpAddr>) -> io::Result<()> {
         let (host, local) = (&*self.host, &*self.host.local);
         let ((from, mut to), silence) = (split(connection), local.config.failover_after * GIVE_UP);
         let questions = stream::try_unfold(from, |mut from| async move {
@@ -49,7 +51,7 @@ impl Endpoints {
                 heard.send_replace(announcement);
             }
             is_subscribed.fetch_or(matches!(question, NodeRequest::Subscribe), Ordering::Relaxed);
-            let answer = timeout(DISK_TIMEOUT, self.answer(question)).await;
+            let answer = timeout(DISK_TIMEOUT, self.answer(question, peer)).await;
             let answer = answer.unwrap_or(Err(Error::Silent));
             Ok(answer
                 .map_err(|error| error.to_string())

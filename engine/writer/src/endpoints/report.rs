@@ -7,6 +7,7 @@ use synapse_engine_failover::quorum;
 use synapse_shard_control::{Appended, FromNode, GateState, Report};
 
 use crate::cells::Listener;
+use crate::endpoints::certificates;
 use crate::host::FailoverHost;
 use crate::term;
 
@@ -20,6 +21,7 @@ pub(super) fn report(host: &FailoverHost, listener: &Listener) -> FromNode {
     let durable = shared.logs.durable.borrow().clone();
     let agreed = has_cells.then(|| local.membership.state()).flatten();
     let is_current = shared.schema.knows_carriers.load(Ordering::Relaxed);
+    let (hba, certifies) = (host.roles.hba.report(), certificates::can_issue(local));
     // The other parts are read under these two locks, so the report has all that was done before a gate opened.
     let memory = local.gates.memory.lock();
     let general = local.gates.general();
@@ -62,6 +64,8 @@ pub(super) fn report(host: &FailoverHost, listener: &Listener) -> FromNode {
         imports: Appended(local.import.runs()),
         region: Appended(shared.config.node.region.clone()),
         round_trip: Appended(local.membership.round_trips.longest()),
+        hba: Appended(Some(hba)),
+        certifies: Appended(certifies),
         applied,
         durable,
         prepared: Appended(

@@ -65,6 +65,8 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         imports: synapse_shard_control::Appended(false),
         region: synapse_shard_control::Appended(None),
         round_trip: synapse_shard_control::Appended::default(),
+        hba: synapse_shard_control::Appended::default(),
+        certifies: synapse_shard_control::Appended::default(),
     };
     directory.hear(contact, report, at);
     directory.review();
