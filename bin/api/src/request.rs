@@ -22,6 +22,7 @@ pub struct Request {
 enum Token {
     AtOnce(String),
     OnDemand(String),
+    IfAccepted(String),
 }
 
 impl Request {
@@ -57,6 +58,14 @@ impl Request {
     #[must_use]
     pub fn token_on_demand(mut self, token: &str) -> Request {
         self.token = Some(Token::OnDemand(token.trim().to_owned()));
+        self
+    }
+
+    /// Sends this token, and repeats the request without it if that gets the status 401. It is for an answer that has
+    /// more with a token than without.
+    #[must_use]
+    pub fn token_if_accepted(mut self, token: &str) -> Request {
+        self.token = Some(Token::IfAccepted(token.trim().to_owned()));
         self
     }
 
@@ -113,6 +122,10 @@ impl Request {
             Some(Token::AtOnce(token)) => call(Some(token))?,
             Some(Token::OnDemand(token)) => match call(None)? {
                 refusal if refusal.status() == StatusCode::UNAUTHORIZED => call(Some(token))?,
+                response => response,
+            },
+            Some(Token::IfAccepted(token)) => match call(Some(token))? {
+                refusal if refusal.status() == StatusCode::UNAUTHORIZED => call(None)?,
                 response => response,
             },
         };

@@ -30,7 +30,7 @@ pub(crate) struct Reach {
     /// The daemon's configuration file [default: /etc/synapse/synapse.toml, if no daemon is named otherwise]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The file with the API token, which changes need [default: from --config, else $SYNAPSE_TOKEN_FILE]
+    /// The file with the API token, which changes and rows need [default: from --config, else $SYNAPSE_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Have this member answer, which may be of another cell. The daemon passes the request on
@@ -122,10 +122,12 @@ impl Reach {
         parse(self.get(path, timeout)?)
     }
 
-    /// A GET request. The token goes only to a daemon that asks for it.
+    /// A GET request. The token goes only to a daemon that asks for it, and with the status,
+    /// which has no keys of rows without it.
     pub(crate) fn question(&self, path: &str) -> anyhow::Result<Call> {
         let request = Request::get(self.url(path)?);
         Ok(Call::new(match self.token() {
+            Ok(token) if path == "/v1/status" => request.token_if_accepted(&token),
             Ok(token) => request.token_on_demand(&token),
             Err(_) => request,
         }))

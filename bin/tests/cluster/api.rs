@@ -27,8 +27,15 @@ impl Answer {
 }
 
 impl Cluster {
-    /// GETs a path of a node's API; `Err` when nobody answers.
+    /// GETs a path of a node's API, with the token; `Err` when nobody answers.
     pub(crate) async fn get(&self, node: &str, path: &str) -> Result<Answer, String> {
+        let record = self.node(node);
+        let token = std::fs::read_to_string(&record.token_file).map_err(|error| error.to_string())?;
+        ask(Request::get(format!("{}{path}", record.api)).token(&token)).await
+    }
+
+    /// The same without a token.
+    pub(crate) async fn get_as_stranger(&self, node: &str, path: &str) -> Result<Answer, String> {
         ask(Request::get(format!("{}{path}", self.node(node).api))).await
     }
 

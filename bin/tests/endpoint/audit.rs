@@ -158,7 +158,10 @@ async fn the_log_has_each_endpoint_and_client_and_reading_can_need_a_token() {
     let closes = |text: &str| text.replace("[api]", "[api]\nrequire-token = true");
     cluster.reconfigure("n1", closes).await;
     for path in ["/", "/v1/status", "/metrics", "/v1/conflicts"] {
-        has(&cluster.get("n1", path).await.unwrap().text, "needs a token");
+        has(
+            &cluster.get_as_stranger("n1", path).await.unwrap().text,
+            "needs a token",
+        );
     }
     assert!(!cluster.get("n1", "/healthz").await.unwrap().text.contains("token"));
     for command in [&["conflict", "list"][..], &["wait"], &["verify"]] {

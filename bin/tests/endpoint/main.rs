@@ -37,6 +37,7 @@ mod server_settings;
 mod sessions;
 mod state;
 mod tls;
+mod tokens;
 mod turns;
 mod twin;
 mod types;

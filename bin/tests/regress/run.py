@@ -59,7 +59,10 @@ class Run:
 
     def get(self, path):
         try:
-            return json.load(urllib.request.urlopen(self.nodes[1]["api"] + path))
+            with open(self.nodes[1]["token_file"]) as file:
+                headers = {"Authorization": f"Bearer {file.read().strip()}"}
+            request = urllib.request.Request(self.nodes[1]["api"] + path, headers=headers)
+            return json.load(urllib.request.urlopen(request))
         except urllib.error.HTTPError as error:
             return json.load(error)
 

@@ -121,7 +121,10 @@ fn about_the_node() -> Vec<Route> {
         ),
         get("/check/writer", "Whether this node is the writer", readiness::writer),
         get("/metrics", "Metrics for Prometheus", metrics::metrics),
-        get("/v1/status", "All that `synapsectl status` shows", queries::status),
+        ask("/v1/status", "All that `synapsectl status` shows", queries::status).with(
+            "values",
+            "`false`: leave out keys of rows and messages about them, as without a token",
+        ),
         get("/v1/members", "The members, and who of them is alive", members::members),
         get(
             "/v1/raft",

@@ -33,20 +33,46 @@ const OPERATE: [&str; 13] = [
     "/v1/shards/rebalance",
     "/v1/writer/move",
 ];
-/// The questions that always need a token.
-const GUARDED: [(&str, Scope); 4] = [
-    ("/v1/token", Scope::Read),
-    ("/v1/audit", Scope::Read),
-    ("/v1/audit/verify", Scope::Read),
-    ("/v1/tokens", Scope::Admin),
-];
-/// Those that never do. Probes and load balancers have none.
-const OPEN: [&str; 5] = [
-    "/healthz",
-    "/readyz",
-    "/check/writer-port",
-    "/check/reader-port",
-    "/check/writer",
+/// Who may ask each question. One that is missing here needs the scope `admin`, and fails a test.
+pub(super) const QUESTIONS: [(&str, Readers); 35] = [
+    ("/healthz", Readers::Probes),
+    ("/readyz", Readers::Probes),
+    ("/check/writer-port", Readers::Probes),
+    ("/check/reader-port", Readers::Probes),
+    ("/check/writer", Readers::Probes),
+    ("/", Readers::Anybody),
+    ("/metrics", Readers::Anybody),
+    ("/v1/backup", Readers::Anybody),
+    ("/v1/backups", Readers::Anybody),
+    ("/v1/cells/parts", Readers::Anybody),
+    ("/v1/cells/waits", Readers::Anybody),
+    ("/v1/certificates", Readers::Anybody),
+    ("/v1/certificates/ca", Readers::Anybody),
+    ("/v1/conflicts/stats", Readers::Anybody),
+    ("/v1/feeds", Readers::Anybody),
+    ("/v1/members", Readers::Anybody),
+    ("/v1/raft", Readers::Anybody),
+    ("/v1/shards", Readers::Anybody),
+    ("/v1/shards/homes", Readers::Anybody),
+    ("/v1/shards/of", Readers::Anybody),
+    ("/v1/tables", Readers::Anybody),
+    ("/v1/wait", Readers::Anybody),
+    ("/v1/writer", Readers::Anybody),
+    ("/v1/status", Readers::AnybodyWithoutValues),
+    // Rows, or their keys.
+    ("/v1/apply", Readers::Token(Scope::Read)),
+    ("/v1/cells/verify", Readers::Token(Scope::Read)),
+    ("/v1/conflicts", Readers::Token(Scope::Read)),
+    ("/v1/verify", Readers::Token(Scope::Read)),
+    // The server's message about a move that has failed may quote a row.
+    ("/v1/cells", Readers::Token(Scope::Read)),
+    ("/v1/shards/rebalancing", Readers::Token(Scope::Read)),
+    // Texts of statements, and the settings of roles.
+    ("/v1/schema/diff", Readers::Token(Scope::Read)),
+    ("/v1/audit", Readers::Token(Scope::Read)),
+    ("/v1/audit/verify", Readers::Token(Scope::Read)),
+    ("/v1/token", Readers::Token(Scope::Read)),
+    ("/v1/tokens", Readers::Token(Scope::Admin)),
 ];
 /// The fields of requests that are recorded. Others may be a key or a row.
 const RECORDED: &str = "at capacity cell certificate change commit confirm force foreign_keys from full function id name node nodes \
@@ -54,12 +80,30 @@ const RECORDED: &str = "at capacity cell certificate change commit confirm force
 /// The limit that axum's `Json` has too.
 const BODY_BYTES_MAX: usize = 2 << 20;
 
+/// Who gets the answer to a question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Readers {
+    /// Anybody, also with `require-token`. Probes and load balancers have none.
+    Probes,
+    /// Anybody on this machine. It has names, counts and positions, and no value of a row, statement or secret.
+    Anybody,
+    /// The same with the parameter `values=false`, which each request without a token gets.
+    AnybodyWithoutValues,
+    Token(Scope),
+}
+
+pub(super) fn readers(path: &str) -> Readers {
+    let declared = QUESTIONS.iter().find(|it| it.0 == path);
+    declared.map_or(Readers::Token(Scope::Admin), |it| it.1)
+}
+
 /// What a route needs. `None` if anybody on this machine may call it.
 pub(super) fn needed(path: &str, changes: bool) -> Option<Scope> {
-    match changes {
-        true if OPERATE.contains(&path) => Some(Scope::Operate),
-        true => Some(Scope::Admin),
-        false => GUARDED.iter().find(|it| it.0 == path).map(|it| it.1),
+    match (changes, readers(path)) {
+        (true, _) if OPERATE.contains(&path) => Some(Scope::Operate),
+        (true, _) => Some(Scope::Admin),
+        (false, Readers::Token(scope)) => Some(scope),
+        (false, Readers::Probes | Readers::Anybody | Readers::AnybodyWithoutValues) => None,
     }
 }
 
@@ -69,15 +113,25 @@ pub(super) async fn question(
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    let needed = needed(request.uri().path(), false);
-    let is_closed = daemon.shared.config.api.require_token && !OPEN.contains(&request.uri().path());
+    let (readers, needed) = (readers(request.uri().path()), needed(request.uri().path(), false));
+    let is_closed = needed.is_some() || daemon.shared.config.api.require_token && readers != Readers::Probes;
     let given = token::given(request.headers());
-    if needed.is_some() || given.starts_with(PREFIX) || is_closed && !given.is_empty() {
+    let is_about_access = ["/v1/token", "/v1/audit"]
+        .iter()
+        .any(|it| request.uri().path().starts_with(it));
+    if is_closed && given.is_empty() && !is_about_access {
+        // This is not recorded, because `synapsectl` first asks for all else without its token.
+        let failure = Failure::token(match needed {
+            Some(_) => "this request needs a token",
+            None => "this node's API needs a token for reading too",
+        });
+        return Err(failure.hint("give --token-file or --config, or set $SYNAPSE_TOKEN_FILE"));
+    } else if is_closed || given.starts_with(PREFIX) {
         admit(&daemon, &mut request, needed).await?;
-    } else if is_closed {
-        // This is not recorded, because `synapsectl` first asks without its token.
-        let failure = Failure::token("this node's API needs a token for reading too");
-        return Err(failure.hint("give --token-file, or set $SYNAPSE_TOKEN_FILE"));
+    } else if readers == Readers::AnybodyWithoutValues && token::caller(&daemon, given).await.is_err() {
+        let via = super::via::named(&request).map(|(node, _)| format!("&via={node}"));
+        let without = format!("{}?values=false{}", request.uri().path(), via.unwrap_or_default());
+        *request.uri_mut() = without.parse().map_err(Failure::usage)?;
     }
     Ok(next.run(request).await)
 }

@@ -22,7 +22,7 @@ use crate::daemon::Daemon;
 use crate::status::Status;
 
 /// The routes of the first address that this one has too.
-const SHARED: [&str; 7] = [
+pub(super) const SHARED: [&str; 7] = [
     "/",
     "/healthz",
     "/readyz",
@@ -96,5 +96,5 @@ async fn serve_routes(router: Router, mut listener: TcpListener) {
 }
 
 async fn status(State(daemon): State<Arc<Daemon>>) -> Json<Status> {
-    Json(queries::status(daemon).await.0.without_values())
+    queries::status(daemon, queries::StatusQuery { values: Some(false) }).await
 }

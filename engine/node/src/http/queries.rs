@@ -26,13 +26,22 @@ pub(crate) async fn healthz(_: Arc<Daemon>) -> &'static str {
     "alive\n"
 }
 
-pub(crate) async fn status(daemon: Arc<Daemon>) -> Json<Status> {
+#[derive(Deserialize)]
+pub(crate) struct StatusQuery {
+    pub(super) values: Option<bool>,
+}
+
+pub(crate) async fn status(daemon: Arc<Daemon>, StatusQuery { values }: StatusQuery) -> Json<Status> {
     let (reports, others, usages) = tokio::join!(
         daemon.reports.fresh(&daemon.shared),
         daemon.glances.fresh(&daemon),
         daemon.usages.fresh(&daemon.moves)
     );
-    Json(built(daemon).await.with_cluster(reports, others, &usages))
+    let status = built(daemon).await.with_cluster(reports, others, &usages);
+    Json(match values {
+        Some(false) => status.without_values(),
+        Some(true) | None => status,
+    })
 }
 
 /// Builds the status. This may read blocks of a journal, so it does not run on the threads that serve the links.

@@ -230,7 +230,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
         "info": {
             "title": "synapsed",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "The HTTP API of the daemon, on a loopback address. Changes need a token, and so do the tokens and the audit log.",
+            "description": "The HTTP API of the daemon, on a loopback address. Changes need a token, and so does all that can show rows, statements or secrets.",
         },
         "paths": paths,
         "components": {

@@ -1,3 +1,5 @@
+use super::super::access::{QUESTIONS, Readers, readers};
+use super::super::monitoring::SHARED;
 use super::super::routes;
 use super::*;
 
@@ -36,9 +38,25 @@ fn changes_need_the_token_and_say_what_they_take() {
     let document = document(&routes());
     for route in routes() {
         let operation = &document["paths"][route.path][if route.changes { "post" } else { "get" }];
-        let is_guarded = route.changes || ["/v1/token", "/v1/audit"].iter().any(|it| route.path.starts_with(it));
+        let is_guarded = route.changes || matches!(readers(route.path), Readers::Token(_));
         assert_eq!(operation["security"].is_array(), is_guarded, "{}", route.path);
         assert_eq!(operation["requestBody"].is_object(), route.changes, "{}", route.path);
+    }
+}
+
+#[test]
+fn each_question_says_who_may_ask_it_and_none_for_the_network_has_values() {
+    let questions = routes().into_iter().filter(|route| !route.changes);
+    let mut served = Vec::from_iter(questions.map(|route| route.path));
+    let mut declared = QUESTIONS.map(|(path, _)| path);
+    served.sort_unstable();
+    declared.sort_unstable();
+    assert_eq!(
+        served, declared,
+        "say in QUESTIONS whether it can show rows, statements or secrets"
+    );
+    for path in SHARED {
+        assert!(matches!(readers(path), Readers::Probes | Readers::Anybody), "{path}");
     }
 }
 
