@@ -8,7 +8,6 @@ use synapse_engine_node::Config;
 
 use crate::arguments::Command;
 use crate::first::First;
-use crate::invalid;
 
 /// Writes the configuration, if the command does, and reads it. Returns it with what is left to do before the node starts.
 pub(crate) async fn configure(
@@ -38,4 +37,9 @@ pub(crate) async fn configure(
         Some(_) | None => Config::load(file).map_err(|error| invalid(&error))?,
     };
     Ok((config, first))
+}
+
+pub(crate) fn invalid(error: &dyn std::error::Error) -> ExitCode {
+    eprintln!("error: {error}");
+    ExitCode::from(2)
 }

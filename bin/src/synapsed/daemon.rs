@@ -1,6 +1,9 @@
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use synapse_bin_console::logging::Format;
+use synapse_bin_console::start_again_with;
 use synapse_engine_node::{Error, ErrorClass};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
@@ -19,6 +22,18 @@ pub(crate) async fn run<F: Future<Output = Result<(), Error>>>(
             failed(error)
         }
     }
+}
+
+/// After the setup of a node, runs it as `synapsed --config FILE`. So the daemon has no superuser's password and no token.
+pub(crate) fn start_again(file: &Path, format: Format) -> ExitCode {
+    let mut arguments = vec!["--config".as_ref(), file.as_os_str()];
+    match format {
+        Format::Text => {}
+        Format::Json => arguments.push("--log-format=json".as_ref()),
+    }
+    let error = start_again_with(&arguments);
+    eprintln!("error: the node is set up, and cannot be started: {error}; hint: run `synapsed --config FILE`");
+    ExitCode::FAILURE
 }
 
 /// Prints the error. Exit codes: 2 configuration, 1 any other.

@@ -15,7 +15,7 @@ use synapse_bin_console::logging;
 use synapse_engine_node::{Endpoint, Standalone, run, run_endpoint};
 
 use arguments::{Arguments, Command};
-use configure::configure;
+use configure::{configure, invalid};
 
 /// As much as the main thread has. Unoptimised, the frames of a writer's nested futures exceed the usual 2 MB.
 const STACK_BYTES: usize = 8 << 20;
@@ -50,6 +50,7 @@ fn main() -> ExitCode {
     let command = arguments
         .command
         .filter(|_| !arguments.check && !arguments.admin_script);
+    let sets_up = command.is_some();
     let (config, first) = match runtime.block_on(configure(&file, command, arguments.output)) {
         Ok(configured) => configured,
         Err(ended) => return ended,
@@ -69,10 +70,8 @@ fn main() -> ExitCode {
     {
         return ended;
     }
-    runtime.block_on(daemon::run(|stop, reload| run(config, stop, reload)))
-}
-
-fn invalid(error: &dyn std::error::Error) -> ExitCode {
-    eprintln!("error: {error}");
-    ExitCode::from(2)
+    match sets_up {
+        true => daemon::start_again(&file, arguments.log_format),
+        false => runtime.block_on(daemon::run(|stop, reload| run(config, stop, reload))),
+    }
 }
