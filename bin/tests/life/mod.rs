@@ -196,6 +196,11 @@ fn an_imported_server_follows_the_cluster_and_takes_the_applications_back() {
 }
 
 #[test]
+fn no_password_of_an_import_is_in_ps_a_log_or_the_wal() {
+    tell(7700, &[SOURCE, include_str!("secrets.sh")]);
+}
+
+#[test]
 fn a_tenant_with_a_home_is_in_no_file_of_another_region_and_homes_outlast_a_restore() {
     tell(9600, &[PATIENT, DIRECTORY, BANK, include_str!("homes.sh")]);
 }

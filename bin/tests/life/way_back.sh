@@ -18,6 +18,8 @@ as_owner 9 "INSERT INTO sale (what) VALUES ('last')"
 says 'cannot subscribe*correct --way-back' switch "$(port 8)"
 soon ask "$(endpoint 2)" "INSERT INTO sale (what) VALUES ('first')"
 says "gets the cluster's writes" switch "$(port 2 3)"
+# The server logs a statement that fails.
+is 0 awk '/user=synapse_way_back password=/ { n++ } END { print n + 0 }' pg9.log
 ask "$(endpoint 1)" "INSERT INTO sale (what) VALUES ('second'); DELETE FROM sale WHERE what = 'old'; INSERT INTO note VALUES ('a'); UPDATE note SET line = 'b'"
 rows="SELECT string_agg(what, ' ' ORDER BY id) || ' ' || (TABLE note) FROM sale"
 soon is 'last first second b' sql 9 "$rows"

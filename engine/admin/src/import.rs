@@ -16,6 +16,7 @@
 mod copy;
 mod intake;
 mod merging;
+mod passfile;
 mod roles;
 mod running;
 mod schema;

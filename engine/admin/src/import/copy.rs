@@ -36,7 +36,7 @@ pub(super) async fn run(target: &Client, sources: &[Source]) -> anyhow::Result<(
         let same = (sources.len() > 1).then_some(&gate.same[..]);
         source.publish((&gate.id, system_id.get(0)), same).await?;
         let alter = format!("ALTER SUBSCRIPTION synapse_import_{}", source.number);
-        let connection = format!("CONNECTION {}", escape_literal(&source.conninfo()?));
+        let connection = format!("CONNECTION {}", escape_literal(&source.conninfo(target).await?));
         for change in [&connection, "ENABLE", "REFRESH PUBLICATION"] {
             let done = target.batch_execute(&format!("{alter} {change}")).await;
             done.with_context(|| format!("the new server cannot subscribe to {source}; hint: --from has to work for the server's own user too, with its files"))?;

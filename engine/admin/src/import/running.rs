@@ -9,7 +9,7 @@ use synapse_wal_retry::poll;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::source::Source;
+use super::source::{Source, passfile};
 use super::way_back::{self, Feed};
 use super::{POLL_INTERVAL, exclude_others};
 
@@ -85,7 +85,7 @@ impl Import {
         })?;
         let mut sources = Vec::new();
         for row in target.query(SUBSCRIPTIONS, &[]).await? {
-            sources.push(Source::connect(row.get(0), row.get::<_, &str>(1).parse()?).await?);
+            sources.push(Source::of_subscription(&target, row.get(0), row.get(1)).await?);
         }
         ensure!(
             sources.len() == gate.sources || matches!(gate.stage, Stage::Switched | Stage::Cancelled),
@@ -169,6 +169,10 @@ impl Import {
                 .batch_execute(&format!("ALTER {name} SET (slot_name = NONE)"))
                 .await?;
             self.target.batch_execute(&format!("DROP {name}")).await?;
+        }
+        // Also those that an interrupted command has left.
+        for number in (1..).take(self.gate.sources) {
+            passfile(&self.target, number).await?.remove().await?;
         }
         Ok(())
     }

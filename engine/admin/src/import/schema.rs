@@ -54,6 +54,10 @@ impl Schema {
         }
         let mut client = connect(admin).await?;
         exclude_others(&client).await?;
+        let mut conninfos = Vec::new();
+        for source in sources {
+            conninfos.push(source.conninfo(&client).await?);
+        }
         let target = client.transaction().await?;
         for statement in &self.roles {
             let shown = statement.split(" PASSWORD ").next().unwrap_or_default();
@@ -73,7 +77,7 @@ impl Schema {
         let is_forced = "SELECT FROM pg_catalog.pg_class WHERE relforcerowsecurity \
             AND pg_catalog.current_setting('server_version_num')::int >= 160000 LIMIT 1";
         let as_owner = target.query_opt(is_forced, &[]).await?.map(|_| ", run_as_owner = true");
-        for (source, facts) in sources.iter().zip(&self.facts) {
+        for ((source, facts), conninfo) in sources.iter().zip(&self.facts).zip(&conninfos) {
             let row = "INSERT INTO synapse_import.sources VALUES ($1, $2::text::jsonb)";
             target
                 .execute(row, &[&source.number, &serde_json::to_string(facts)?])
@@ -83,7 +87,7 @@ impl Schema {
                 "CREATE SUBSCRIPTION synapse_import_{} CONNECTION {} PUBLICATION synapse_import \
                  WITH (connect = false, streaming = false, slot_name = {}{})",
                 source.number,
-                escape_literal(&source.conninfo()?),
+                escape_literal(conninfo),
                 escape_literal(&source.slot().await?),
                 as_owner.unwrap_or_default()
             );

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
+use super::passfile::Passfile;
 use super::{POLL_INTERVAL, sequences};
 
 pub(super) const TABLES: &str = include_str!("tables.sql");
@@ -60,24 +61,27 @@ impl Source {
         Ok(Source { number, dsn, client })
     }
 
-    /// For the new server, which has neither our environment nor our password file.
-    pub(super) fn conninfo(&self) -> anyhow::Result<String> {
-        let quoted = |text: &str| format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"));
+    /// Connects as the new server's subscription does, whose connection string this is.
+    pub(super) async fn of_subscription(target: &Client, number: i32, conninfo: &str) -> anyhow::Result<Source> {
+        let password = passfile(target, number).await?.read().await?;
+        let password = password.map(|it| format!(" password={}", quoted(&it)));
+        Source::connect(number, format!("{conninfo}{}", password.unwrap_or_default()).parse()?).await
+    }
+
+    /// For the new server, which has neither our environment nor our password file. So it gets a file of its own.
+    pub(super) async fn conninfo(&self, target: &Client) -> anyhow::Result<String> {
         let options = format!(
             "{} -c row_security=off -c datestyle=ISO -c intervalstyle=postgres -c extra_float_digits=3 \
              -c statement_timeout=0 -c idle_in_transaction_session_timeout=0",
             self.dsn.options().unwrap_or_default()
         );
-        let password = self
-            .dsn
-            .password()?
-            .map(|it| format!(" password={}", quoted(it.expose())));
-        Ok(format!(
-            "{} options={}{}",
-            self.dsn,
-            quoted(options.trim()),
-            password.unwrap_or_default()
-        ))
+        let conninfo = format!("{} options={}", self.dsn, quoted(options.trim()));
+        let Some(password) = self.dsn.password()? else {
+            return Ok(conninfo);
+        };
+        let file = passfile(target, self.number).await?;
+        file.write(password.expose()).await?;
+        Ok(format!("{conninfo} {}", file.keyword()))
     }
 
     pub(super) async fn names(&self, sql: &str) -> anyhow::Result<Vec<String>> {
@@ -313,4 +317,13 @@ impl fmt::Display for Source {
             None => write!(f, "source {}", self.number),
         }
     }
+}
+
+/// The new server's file with the password of this source.
+pub(super) async fn passfile(target: &Client, number: i32) -> anyhow::Result<Passfile<'_>> {
+    Passfile::of(target, &format!("import_{number}")).await
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }

@@ -8,6 +8,7 @@ use synapse_bin_console::narrate;
 use synapse_wal_retry::{Schedule, poll};
 use synapse_wal_types::Lsn;
 
+use super::passfile::{Passfile, execute_unlogged};
 use super::running::Import;
 use super::source::{Source, TABLES};
 use crate::{Preset, Roles};
@@ -21,6 +22,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(15);
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const MAY_SUBSCRIBE: &str = "SELECT FROM pg_roles WHERE pg_has_role(oid, 'USAGE') \
     AND (rolsuper OR rolname ~ '^(pg_create_subscription|rds_superuser|cloudsqlsuperuser|azure_pg_admin)$')";
+const IS_SUPERUSER: &str = "SELECT WHERE current_setting('is_superuser')::bool";
+const MAY_CREATE_TEMPORARY: &str = "SELECT WHERE has_database_privilege(current_database(), 'TEMPORARY')";
 const IS_SUBSCRIBED: &str = "SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid \
     WHERE (subname, datname) = ('synapse_way_back', current_database())";
 /// No feed has sequences. For each that numbers a column: the statement that takes it past that column's values.
@@ -69,6 +72,10 @@ impl WayBack<'_> {
             !source.client.query_typed(MAY_SUBSCRIBE, &[]).await?.is_empty(),
             "your role may not create a subscription on {source}; hint: GRANT pg_create_subscription, from PostgreSQL 16 on"
         );
+        ensure!(
+            !source.client.query_typed(MAY_CREATE_TEMPORARY, &[]).await?.is_empty(),
+            "your role may not create the temporary table that keeps a password out of the log of {source}; hint: GRANT TEMPORARY on its database"
+        );
         self.feed.remove(WAY_BACK)?;
         let tables = source
             .names(&format!(
@@ -104,22 +111,31 @@ impl WayBack<'_> {
         roles().await?.show_all_rows(WAY_BACK).await?;
         roles().await?.rotate(WAY_BACK, &password).await?;
         let database = import.admin.database().replace('\\', r"\\").replace('\'', r"\'");
-        let dsn = format!(
-            "{} dbname='{database}' user={WAY_BACK} password={password}",
-            self.endpoints
-        );
-        let subscribe = format!(
-            "CREATE SUBSCRIPTION {WAY_BACK} CONNECTION {} PUBLICATION {WAY_BACK} WITH (create_slot = false, copy_data = false)",
-            escape_literal(&dsn)
-        );
         source
             .client
             .batch_execute("SET default_transaction_read_only = off")
             .await?;
-        let subscribed = source.client.batch_execute(&subscribe).await;
+        let secret = match passfile(source).await? {
+            Some(file) => file.write(&password).await.map(|()| file.keyword())?,
+            None => format!("password={password}"),
+        };
+        let dsn = format!("{} dbname='{database}' user={WAY_BACK} {secret}", self.endpoints);
+        let subscribe = format!(
+            "CREATE SUBSCRIPTION {WAY_BACK} CONNECTION {} PUBLICATION {WAY_BACK} WITH (create_slot = false, copy_data = false)",
+            escape_literal(&dsn)
+        );
+        let subscribed = execute_unlogged(&source.client, &subscribe).await;
         subscribed.with_context(|| format!("{source} cannot subscribe; hint: correct --way-back"))?;
         narrate(&format!("{source} gets the cluster's writes"));
         Ok(())
+    }
+}
+
+/// `None` unless our role is a superuser there. The subscription of any other must have its password in its connection string.
+async fn passfile(source: &Source) -> anyhow::Result<Option<Passfile<'_>>> {
+    match source.client.query_typed(IS_SUPERUSER, &[]).await?.is_empty() {
+        true => Ok(None),
+        false => Passfile::of(&source.client, "way_back").await.map(Some),
     }
 }
 
@@ -165,5 +181,9 @@ pub(super) async fn end(source: &Source, feed: Option<&dyn Feed>) -> anyhow::Res
         source.client.batch_execute(&statement).await?;
     }
     let drop = format!("{alter} SET (slot_name = NONE); DROP SUBSCRIPTION {WAY_BACK}");
-    Ok(source.client.batch_execute(&drop).await?)
+    source.client.batch_execute(&drop).await?;
+    match passfile(source).await? {
+        Some(file) => file.remove().await,
+        None => Ok(()),
+    }
 }
