@@ -39,7 +39,7 @@ pub(crate) enum PeerRequest {
     CatchUp(VersionVector),
     /// `NodeId`: the new writer.
     Move(Move),
-    /// `Option<Passwords>` of the writer, unless they have this digest.
+    /// `(Option<Passwords>, Appended<VersionVector>)` of the writer, unless they have this digest.
     Passwords(u64),
     /// `(Passwords, Changed)`, for a successor.
     DatedPasswords,

@@ -10,10 +10,11 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
-use synapse_engine_failover::{DISK_TIMEOUT, witness};
-use synapse_engine_identity::Origin;
+use synapse_engine_failover::{DISK_TIMEOUT, POLL_TIMEOUT, witness};
+use synapse_engine_identity::{Origin, VersionVector};
 use synapse_shard_control::{Appended, Role};
 use synapse_wal_retry::Failures;
+use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
 use crate::digest::digest;
@@ -26,6 +27,8 @@ use crate::messages::PeerRequest;
 const NAMED_MAX: usize = 5;
 /// `ALTER ROLE` fires no event.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// While changes of roles keep arriving, a comparison is repeated so often, and then left to the next one.
+const COMPARISONS_MAX: usize = 3;
 
 /// A reload counts for the revision, because `pg_hba.conf` may have changed.
 const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN rolpassword END, \
@@ -115,11 +118,20 @@ pub(crate) async fn passwords(local: &Local) -> Result<(Passwords, Changed), Err
         .collect()
 }
 
-pub(crate) async fn passwords_unless(local: &Local, known: u64) -> Result<Option<Passwords>, Error> {
-    if local.gates.writer().is_none() {
+/// The writer's passwords unless they have this digest, and then a position behind the changes that they show.
+type NewPasswords = (Option<Passwords>, Appended<VersionVector>);
+
+pub(crate) async fn passwords_unless(host: &FailoverHost, known: u64) -> Result<NewPasswords, Error> {
+    if host.local.gates.writer().is_none() {
         return Err(Error::NotWriter);
     }
-    Ok(Some(passwords(local).await?.0).filter(|passwords| digest(passwords) != known))
+    let (own, _) = passwords(&host.local).await?;
+    if digest(&own) == known {
+        return Ok(NewPasswords::default());
+    }
+    // A password must not wait for a capture that is behind.
+    let position = timeout(POLL_TIMEOUT, host.positions.committed()).await;
+    Ok((Some(own), Appended(position.unwrap_or(Ok(VersionVector::default()))?)))
 }
 
 /// Returns the roles that still differ.
@@ -128,12 +140,24 @@ async fn compare_passwords(host: &FailoverHost, writer: Origin) -> Result<Vec<St
     if writer == local.shared.me || !local.has_endpoint() {
         return Ok(Vec::new());
     }
-    let (own, _) = passwords(local).await?;
-    let theirs: Option<Passwords> = host
-        .ask(writer, &PeerRequest::Passwords(digest(&own)), DISK_TIMEOUT)
-        .await
-        .map_err(Error::Protocol)?;
-    set_passwords(local, &own, theirs.unwrap_or_default(), writer).await
+    let (mut own, _) = passwords(local).await?;
+    for _ in 0..COMPARISONS_MAX {
+        let request = PeerRequest::Passwords(digest(&own));
+        let answer: NewPasswords = host
+            .ask(writer, &request, DISK_TIMEOUT)
+            .await
+            .map_err(Error::Protocol)?;
+        let (Some(theirs), Appended(position)) = answer else {
+            break;
+        };
+        // Passwords go by name, so a rename that is still on its way would give one to the wrong role.
+        host.positions.has_applied(&position, POLL_TIMEOUT).await;
+        let before = std::mem::replace(&mut own, passwords(local).await?.0);
+        if before == own {
+            return set_passwords(local, &own, theirs, writer).await;
+        }
+    }
+    Ok(Vec::new())
 }
 
 /// A successor that has been away must not bring old passwords back.

@@ -77,7 +77,7 @@ impl FailoverHost {
                 }
                 PeerRequest::DatedPasswords => return self.respond(roles::passwords(local).await),
                 PeerRequest::Profile(known) => return self.respond(alike::own_unless(local, known).await),
-                PeerRequest::Passwords(known) => return self.respond(roles::passwords_unless(local, known).await),
+                PeerRequest::Passwords(known) => return self.respond(roles::passwords_unless(self, known).await),
             };
             let Answer { epoch, reply } = witness::answer(self, from, request).await?;
             Ok(match reply {
