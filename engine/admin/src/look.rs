@@ -162,6 +162,10 @@ impl Provision {
                 _ => self.plan.findings.push(finding),
             }
         }
+        if let Some(endpoint) = &self.config.endpoint {
+            let finding = synapse_engine_node::hba_finding(&self.server.client, endpoint).await?;
+            self.plan.findings.extend(finding);
+        }
         let (slots, role): (Vec<String>, _) = (self.server.facts.get("other_slots"), self.config.postgres.dsn.user());
         if self.text.is_some() && matches!(origin, Origin::Member { .. }) && self.server.facts.get("is_role_taken") {
             self.unmet(format!(
@@ -236,8 +240,6 @@ impl Provision {
         }
         if config.cluster.listen.ip().is_loopback() {
             self.warn("no other machine can reach this node; hint: name its address with --host");
-        } else if config.endpoint.is_some_and(|it| it.key.is_none()) {
-            self.warn("the endpoint has no TLS; hint: --set endpoint.certificate=FILE --set endpoint.key=FILE");
         }
     }
 
