@@ -138,8 +138,8 @@ leads (how, name, space, kind, what) AS (
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
     UNION ALL SELECT 'read', relname, relnamespace, 'unlogged', '' FROM unlogged JOIN pg_class ON oid = relation
-    -- The empty name stands for the tables of dynamic SQL.
-    UNION ALL SELECT 'read', '', 0, 'unlogged', '' WHERE EXISTS (TABLE unlogged)
+    -- Whether there is any, under a name that no code can use.
+    UNION ALL SELECT 'login', 'any table', 0, 'unlogged', '' WHERE EXISTS (TABLE unlogged)
     UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)
     -- No trigger follows a rule that draws, or a default that computes the name of its sequence.
     UNION ALL

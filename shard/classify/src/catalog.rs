@@ -117,7 +117,9 @@ impl Catalog {
             (Leaves::CREATES_SLOT, SessionEffect::CreatesSlot),
             (Leaves::UNLOGGED, SessionEffect::ReadsUnlogged),
         ];
-        let has_unlogged = self.leaves(Use::Read, "").is_some_and(|it| it.has(Leaves::UNLOGGED));
+        let has_unlogged = self
+            .leaves(Use::Login, "any table")
+            .is_some_and(|it| it.has(Leaves::UNLOGGED));
         let by_dynamic_sql = has_unlogged.then_some((Leaves::UNREAD, SessionEffect::MayReadUnlogged));
         let all = all.into_iter().chain(discards).chain(by_dynamic_sql);
         let resettable = self.reach.iter().filter(|_| leaves.has(Leaves::MAY_RESET));
