@@ -133,7 +133,7 @@ async fn a_commit_that_blocks_capture_returns_when_a_quorum_has_it() {
 
 #[tokio::test]
 async fn nodes_do_not_wait_for_each_other_for_ever() {
-    let mut cluster = start(&[Server::Own, Server::Eighteen], "pool-size = 1").await;
+    let mut cluster = crate::start_many(&[Server::Own, Server::Eighteen], "failover-after = '1m', pool-size = 1").await;
     cluster.client("n1").await.value("INSERT INTO t VALUES (1, 0)").await;
     cluster.settle().await;
     cluster.hold_all().await;

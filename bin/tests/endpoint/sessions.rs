@@ -254,7 +254,9 @@ async fn a_login_trigger_runs_for_each_client_and_its_state_stays() {
 
 #[tokio::test]
 async fn random_sessions_keep_their_state_over_switchovers() {
-    let cluster = with_code(&[Server::Own, Server::Own], "pool-size = 2, wait-timeout = '3m'").await;
+    // The twins stay on one server's own port.
+    let keys = "failover-after = '1m', pool-size = 2, wait-timeout = '3m'";
+    let cluster = add_code(crate::start_many(&[Server::Own; 2], keys).await).await;
     cluster.settle().await;
     // Only a policy names `app.guest`.
     cluster.until_catalogue_is_current().await;

@@ -1,11 +1,12 @@
 //! The law **a turn ends with its term**.
 
 use crate::cluster::{Server, What};
-use crate::{has, start_with};
+use crate::has;
 
 #[tokio::test]
 async fn a_failover_in_an_open_migration_leaves_no_fence() {
-    let mut cluster = start_with(&[Server::Own; 3], "wait-timeout = '3m'").await;
+    // With one writer the former one would end the session of its own port.
+    let mut cluster = crate::start_many(&[Server::Own; 3], "wait-timeout = '3m'").await;
     let [lost, next, other] = cluster.by_role().await;
     let mut migration = cluster.client(&lost).await;
     migration.value("BEGIN").await;

@@ -22,6 +22,7 @@ async fn a_switchover_keeps_unlogged_rows_and_the_reader_port_shows_them() {
     let tables = r#"CREATE UNLOGGED TABLE session (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, gone int, at timestamptz,
             twice int GENERATED ALWAYS AS (2 * id) STORED, body text); ALTER TABLE session DROP gone;
         CREATE UNLOGGED TABLE "Ca rt" (id int REFERENCES session); CREATE UNLOGGED TABLE bare ();
+        CREATE UNLOGGED TABLE staging AS SELECT 1 AS v;
         CREATE TABLE parent (v float8); CREATE UNLOGGED TABLE child () INHERITS (parent); CREATE VIEW seen AS TABLE parent;
         INSERT INTO session (at, body) SELECT now(), repeat(E'a\t\n\\', n) FROM generate_series(1, 900) n;
         INSERT INTO "Ca rt" VALUES (1); INSERT INTO bare DEFAULT VALUES; INSERT INTO child VALUES (pi());
@@ -39,7 +40,7 @@ async fn a_switchover_keeps_unlogged_rows_and_the_reader_port_shows_them() {
         assert_eq!(reader.value(all).await, before);
         assert_eq!(reader.value("SELECT count(*) FROM seen").await, "1");
     }
-    has(&client.query("ALTER TABLE bare SET LOGGED").await, "ALTER TABLE");
+    has(&client.query("ALTER TABLE staging SET LOGGED").await, "ALTER TABLE");
 
     // The copy would run it again.
     let counts = "CREATE FUNCTION fails() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';

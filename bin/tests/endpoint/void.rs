@@ -103,7 +103,7 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     cluster.start_again(writer, What::Postgres).await;
     let direct = "UPDATE stock SET amount = amount + 10 WHERE id = 1; UPDATE merged SET b = 7; UPDATE t SET v = 50 WHERE id = 1; INSERT INTO log VALUES ('d');
         UPDATE notes SET v = 1";
-    cluster.sql(writer, direct).await;
+    cluster.sql_alone(writer, direct).await;
     cluster.start_again(writer, What::Engine).await;
     cluster.resume_all().await;
     let facts = "SELECT concat_ws(' ', (SELECT sum(v) FROM t), (SELECT string_agg(concat(mail, ':', length), ',' ORDER BY mail) FROM users),
