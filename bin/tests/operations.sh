@@ -89,6 +89,7 @@ equal
 # Without endpoints there is no writer, and an upgrade still goes from node to node.
 says 'writer: none' on 1 'synapsectl writer show'
 says 'writer: none' on 1 'synapsectl writer show --via NODE' NODE=n2
+says error on 1 'synapsectl writer move'
 says 'upgraded: n3' on 1 'synapsectl upgrade run --node n3 --command true --confirm'
 
 # A node is taken down for an upgrade.

@@ -197,7 +197,7 @@ fn an_imported_server_follows_the_cluster_and_takes_the_applications_back() {
 
 #[test]
 fn no_password_of_an_import_is_in_ps_a_log_or_the_wal() {
-    tell(7700, &[SOURCE, include_str!("secrets.sh")]);
+    tell(7800, &[SOURCE, include_str!("secrets.sh")]);
 }
 
 #[test]
