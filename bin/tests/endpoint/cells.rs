@@ -51,7 +51,10 @@ const ROWS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM t";
 
 /// The nodes of `b` name all earlier nodes in `[cluster] join`, and those of `main` their own.
 async fn start_cells(main: &[Server], b: &[Server], keys: &str) -> Cluster {
-    let mut cluster = start_with(main, keys).await;
+    with_cell_b(start_with(main, keys).await, b).await
+}
+
+async fn with_cell_b(mut cluster: Cluster, b: &[Server]) -> Cluster {
     for (node, server) in B.into_iter().zip(b) {
         cluster.add_to("b", node, *server).await;
     }

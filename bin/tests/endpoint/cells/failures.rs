@@ -3,7 +3,7 @@
 use tokio_postgres::Client;
 
 use super::shop::Shop;
-use super::{B, FAILS_OVER, MAIN, start_cells, without};
+use super::{B, FAILS_OVER, MAIN, without};
 use crate::cluster::{Cluster, Server, What};
 use crate::has;
 
@@ -83,7 +83,7 @@ async fn until_movable(cluster: &Cluster, node: &str, shards: &str) {
 }
 
 async fn lose_writers(loses_source: bool) {
-    let mut cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
+    let mut cluster = Shop::cluster(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
     let mut shop = Shop::open(&cluster, [&MAIN, &B]).await;
     let mut client = cluster.client("n1").await;
     for sql in GATES {

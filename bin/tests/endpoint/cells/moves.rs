@@ -41,7 +41,7 @@ impl Cluster {
 #[tokio::test]
 async fn shards_move_under_load_and_both_cells_together_equal_one_server() {
     let (fifteen, eighteen) = (Server::Own, Server::Eighteen);
-    let cluster = start_cells(&[fifteen, eighteen], &[eighteen, fifteen], STAYS).await;
+    let cluster = Shop::cluster(&[fifteen, eighteen], &[eighteen, fifteen], STAYS).await;
     let mut shop = Shop::open(&cluster, [&["n1", "n2"], &["b1", "b2"]]).await;
     for (node, shards, to) in [("n2", "0-127", "b"), ("b1", "32-95", "main")] {
         shop.goes_on(&cluster).await;
@@ -233,12 +233,18 @@ async fn keeps_what_a_peer_has_begun(cluster: &Cluster, writer: &str, shard: &st
     cluster
         .until_cells("n1", r#""doing":"catching up","waits_for":null"#)
         .await;
-    let late = cluster.open(peer, "INSERT INTO s VALUES (5, 1)").await;
+    let repair = "SET LOCAL synapse.ddl = 'alone'";
+    let late = cluster
+        .open(peer, &format!("{repair}; INSERT INTO s VALUES (5, 1)"))
+        .await;
     let reader = cluster
         .open(peer, &format!("SELECT synapse.enter('{{{shard}}}')"))
         .await;
     let old = cluster
-        .open(peer, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT")
+        .open(
+            peer,
+            &format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {repair}; SELECT"),
+        )
         .await;
     drop(row);
     cluster.until_cells("n1", &format!(" on {peer}")).await;

@@ -9,7 +9,7 @@ use synapse_wal_testing::volume;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Server};
 
 const CLIENTS: u32 = 3;
 const CUSTOMERS: u32 = 24;
@@ -86,6 +86,11 @@ pub(super) struct Shop {
 }
 
 impl Shop {
+    /// Two cells whose servers all take writes, because one client keeps to their own ports.
+    pub(super) async fn cluster(main: &[Server], b: &[Server], keys: &str) -> Cluster {
+        super::with_cell_b(crate::start_many(main, keys).await, b).await
+    }
+
     /// Each node of `main` writes some of the first rows on its own port: it would restore their parents.
     pub(super) async fn open(cluster: &Cluster, cells: [&[&'static str]; 2]) -> Shop {
         cluster.add_cell(cells[1][0]).await;
