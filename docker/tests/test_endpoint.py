@@ -78,7 +78,7 @@ class Endpoint(unittest.TestCase):
             page.goto("http://127.0.0.1:7403/")
             expect(page.locator("#nodes li", has_text="writer")).to_contain_text(writer)
             cards = page.get_by_role("region", name="Writer, quorum and pools").get_by_role("listitem")
-            expect(cards).to_contain_text([f"Writer{writer}", "needs2 nodes", "writer portserves", "reader portserves"])
+            expect(cards).to_contain_text([f"Writer of main{writer}", "needs2 nodes", "writer portserves", "reader portserves"])
             expect(page.locator("#sharding")).to_be_hidden()
         compose("kill", writer, writer.replace("n", "pg"))
         self.addCleanup(start, compose, MAIN)
