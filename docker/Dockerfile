@@ -24,6 +24,7 @@ COPY --from=authorities /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=programs --chmod=755 synapsed synapsectl wal-archive pitr-restore /usr/local/bin/
 COPY --chmod=755 docker/image/ /usr/local/bin/
 USER 999:999
-EXPOSE 7401 7403
+# Not 7403: it has no password, and `docker run -P` publishes these on all addresses.
+EXPOSE 5000 5001 7401
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["synapsectl", "health"]
 CMD ["synapse-node"]

@@ -45,6 +45,7 @@ x-cell: &cell
   SYNAPSE_CA_DIR: /authority
   SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
   SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
+  SYNAPSE_CERTIFICATE_NAMES: ${SYNAPSE_CERTIFICATE_NAMES:-}
   SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
   SYNAPSE_STORE: /archive/{node}
   SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}
@@ -65,7 +66,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b1, SYNAPSE_POSTGRES_HOST: pgb1 }
     depends_on: { <<: *main, pgb1: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGEB1_PORT:-7433}:7403"]
+    ports: ["${MONITOR_BIND:-127.0.0.1}:${PAGEB1_PORT:-7433}:7403"]
     volumes: [b1:/var/lib/synapse, socketb1:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pgb2:
@@ -75,7 +76,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b2, SYNAPSE_POSTGRES_HOST: pgb2 }
     depends_on: { <<: *main, pgb2: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGEB2_PORT:-7443}:7403"]
+    ports: ["${MONITOR_BIND:-127.0.0.1}:${PAGEB2_PORT:-7443}:7403"]
     volumes: [b2:/var/lib/synapse, socketb2:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pgb3:
@@ -85,7 +86,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b3, SYNAPSE_POSTGRES_HOST: pgb3 }
     depends_on: { <<: *main, pgb3: { condition: service_healthy } }
-    ports: ["${BIND:-127.0.0.1}:${PAGEB3_PORT:-7453}:7403"]
+    ports: ["${MONITOR_BIND:-127.0.0.1}:${PAGEB3_PORT:-7453}:7403"]
     volumes: [b3:/var/lib/synapse, socketb3:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   prometheus:

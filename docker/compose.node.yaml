@@ -1,10 +1,12 @@
 # One node on its own machine, for Compose or as a stack of Swarm. docs/operate/containers.md has the steps.
+# It publishes only what has TLS and a login, because Swarm cannot keep a port to one address. compose.node.ports.yaml adds the rest.
 services:
   postgres:
     image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
     command: [postgres, -c, wal_level=logical, -c, track_commit_timestamp=on, -c, max_replication_slots=20]
+    secrets: [postgres_password]
     environment:
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?the password of the role postgres}
+      POSTGRES_PASSWORD_FILE: /run/secrets/postgres_password
       POSTGRES_DB: ${POSTGRES_DB:-app}
       POSTGRES_INITDB_ARGS: --data-checksums
       PGDATA: /var/lib/postgresql/node
@@ -12,8 +14,6 @@ services:
       test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
       interval: 5s
       start_period: 1h # Swarm would kill a server that recovers for longer
-    ports:
-      - { target: 5432, published: "${PG_PORT:-5432}", mode: host }
     volumes:
       - postgres:/var/lib/postgresql
       - socket:/var/run/postgresql
@@ -35,6 +35,7 @@ services:
       SYNAPSE_CLUSTER: ${SYNAPSE_CLUSTER:-synapse}
       SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
       SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
+      SYNAPSE_CERTIFICATE_NAMES: ${SYNAPSE_CERTIFICATE_NAMES:-}
       SYNAPSE_POSTGRES_HOST: postgres
       SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
       SYNAPSE_STORE: ${SYNAPSE_STORE-/archive/node}
@@ -48,13 +49,17 @@ services:
       - { target: 5000, published: "${WRITER_PORT:-5000}", mode: host }
       - { target: 5001, published: "${READER_PORT:-5001}", mode: host }
       - { target: 7401, published: "${LINK_PORT:-7401}", mode: host }
-      - { target: 7403, published: "${PAGE_PORT:-7403}", mode: host }
     volumes: [synapse:/var/lib/synapse, socket:/var/run/postgresql, archive:/archive]
     cap_drop: [ALL]
     stop_grace_period: 30s
     restart: unless-stopped
     logging: *logging
     deploy: *deploy
+
+# From a file, because Swarm takes no secret from the environment.
+secrets:
+  postgres_password:
+    file: ${POSTGRES_PASSWORD_FILE:-./postgres.password}
 
 volumes:
   postgres:

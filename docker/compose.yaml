@@ -39,6 +39,7 @@ x-cluster: &cluster
   SYNAPSE_CA_DIR: /authority
   SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
   SYNAPSE_WRITERS: ${SYNAPSE_WRITERS:-}
+  SYNAPSE_CERTIFICATE_NAMES: ${SYNAPSE_CERTIFICATE_NAMES:-}
   SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
   SYNAPSE_STORE: /archive/{node}
   SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}
@@ -71,7 +72,7 @@ services:
     ports:
       - ${BIND:-127.0.0.1}:${WRITER1_PORT:-5100}:5000
       - ${BIND:-127.0.0.1}:${READER1_PORT:-5101}:5001
-      - ${BIND:-127.0.0.1}:${PAGE1_PORT:-7403}:7403
+      - ${MONITOR_BIND:-127.0.0.1}:${PAGE1_PORT:-7403}:7403
     volumes: [n1:/var/lib/synapse, socket1:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pg2:
@@ -85,7 +86,7 @@ services:
     ports:
       - ${BIND:-127.0.0.1}:${WRITER2_PORT:-5110}:5000
       - ${BIND:-127.0.0.1}:${READER2_PORT:-5111}:5001
-      - ${BIND:-127.0.0.1}:${PAGE2_PORT:-7413}:7403
+      - ${MONITOR_BIND:-127.0.0.1}:${PAGE2_PORT:-7413}:7403
     volumes: [n2:/var/lib/synapse, socket2:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pg3:
@@ -99,13 +100,13 @@ services:
     ports:
       - ${BIND:-127.0.0.1}:${WRITER3_PORT:-5120}:5000
       - ${BIND:-127.0.0.1}:${READER3_PORT:-5121}:5001
-      - ${BIND:-127.0.0.1}:${PAGE3_PORT:-7423}:7403
+      - ${MONITOR_BIND:-127.0.0.1}:${PAGE3_PORT:-7423}:7403
     volumes: [n3:/var/lib/synapse, socket3:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   prometheus:
     <<: *service
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
-    ports: ["${BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090"]
+    ports: ["${MONITOR_BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090"]
     volumes: [prometheus:/prometheus, "./prometheus:/etc/prometheus:ro,z"]
 
   grafana:

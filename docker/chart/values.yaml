@@ -32,6 +32,16 @@ endpoint:
   quorum: durable
   # Server connections of each pod, for each role, node and port.
   poolSize: 10
+  # The endpoints' certificates have the Service's names. Add those of a load balancer, for sslmode=verify-full.
+  certificateNames: []
+
+# It holds only if the cluster's network plugin enforces NetworkPolicies. Both lists are like `from` of an ingress rule.
+networkPolicy:
+  enabled: true
+  # Who may reach the endpoints, the links, and with many writers the servers. All ask for a login. Empty: everybody.
+  clients: []
+  # Who may reach port 7403, which asks for none, like [{ namespaceSelector: { matchLabels: { team: ops } } }]. Empty: nobody.
+  monitoring: []
 
 postgres:
   # A Debian variant of the official image, or one made from it.
@@ -55,6 +65,7 @@ backup:
 existingSecret: ""
 storageClass: ""
 serviceType: ClusterIP
+clusterDomain: cluster.local
 serviceAccountName: ""
 imagePullSecrets: []
 nodeSelector: {}

@@ -61,6 +61,11 @@ def scratch_file(name, value):
     return SCRATCH / name
 
 
+def verify_full(host: str, port: int, authority: Path, address: str = "127.0.0.1") -> str:
+    """The connection string of a client that knows `address` as `host`, and checks the endpoint's certificate."""
+    return f"host={host} hostaddr={address} port={port} user=postgres dbname=app sslmode=verify-full sslrootcert={authority}"
+
+
 class Compose:
     def __init__(self, name, *files, **env):
         self.env = env | {"COMPOSE_PROJECT_NAME": name, "COMPOSE_FILE": ":".join(map(str, files))}
@@ -76,6 +81,13 @@ class Compose:
 
     def down(self):
         self("--profile=*", "down", "--volumes", "--timeout=0")
+
+    def published(self) -> dict[int, str]:
+        """The address of the machine on which each port of a container is published."""
+        services = json.loads(self("--profile=*", "config", "--format=json"))["services"].values()
+        ports = {(it["target"], it.get("host_ip", "0.0.0.0")) for service in services for it in service.get("ports", [])}
+        assert len(dict(ports)) == len(ports), ports
+        return dict(ports)
 
     def exec(self, service, *command, **options):
         return run("docker", "exec", f"{self.env['COMPOSE_PROJECT_NAME']}-{service}-1", *command, **options)

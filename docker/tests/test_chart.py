@@ -5,11 +5,12 @@ import os
 import re
 import shutil
 import unittest
+from typing import Any
 
 import kubernetes_validate
 import yaml
 
-from machine import DOCKER, SCRATCH, VISITS, Compose, recipe, run, scratch_file, until
+from machine import DOCKER, SCRATCH, VISITS, Compose, recipe, run, scratch_file, until, verify_full
 
 HELM = "helm", "template", "shop", DOCKER / "chart", "--set=synapsed.image=synapsedb:local"
 ON_A_CLAIM = {"store": "/archive/{node}", "existingClaim": "backups"}
@@ -38,6 +39,18 @@ def selected(selector, parts, port=None):
     return sorted(name for name, pod in pods.items() if selector.items() <= pod["metadata"]["labels"].items() and port in ports(pod))
 
 
+def reached(parts: list[dict[str, Any]], labels: dict[str, str]) -> set[int]:
+    """The ports of a node that the NetworkPolicy opens to a pod with these labels, in the release's namespace."""
+    (policy,) = of_kind("NetworkPolicy", parts).values()
+    assert policy["policyTypes"] == ["Ingress"]
+    assert of_kind("StatefulSet", parts).keys() <= set(selected(policy["podSelector"]["matchLabels"], parts))
+
+    def admits(rule: dict[str, Any]) -> bool:
+        return not rule.get("from") or any(peer["podSelector"]["matchLabels"].items() <= labels.items() for peer in rule["from"])
+
+    return {it["port"] for rule in policy["ingress"] if admits(rule) for it in rule["ports"]}
+
+
 def services(pod, spec, index, files, cell=""):
     """The containers of a pod as services of Compose, set up as a kubelet would. `files` are Secret and ConfigMap."""
     volumes = {volume["name"]: volume for volume in spec["volumes"]}
@@ -50,8 +63,8 @@ def services(pod, spec, index, files, cell=""):
         os.chown(path, 0, user["fsGroup"])
         path.chmod(0o2775)
         for kind in files.keys() & volume.keys():
-            for name, text in files[kind].items():
-                (path / name).write_text(text)
+            for item in volume[kind].get("items") or [{"key": name, "path": name} for name in files[kind]]:
+                (path / item["path"]).write_text(files[kind][item["key"]])
         return f"{path}:{wanted['mountPath']}:{'ro' if wanted.get('readOnly') else 'rw'}"
 
     for position, container in enumerate(spec["containers"]):
@@ -61,8 +74,8 @@ def services(pod, spec, index, files, cell=""):
                 env[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], entry["value"])
             elif "fieldRef" in entry["valueFrom"]:
                 env[entry["name"]] = str(index)
-            elif not (reference := entry["valueFrom"]["secretKeyRef"]).get("optional"):
-                env[entry["name"]] = files["secret"][reference["key"]]
+            else:
+                assert entry["valueFrom"]["secretKeyRef"].get("optional"), entry
         service = {
             "image": container["image"],
             "command": container.get("args"),
@@ -87,7 +100,7 @@ class Chart(unittest.TestCase):
     def test_what_is_rendered_fits_the_schemas_of_kubernetes(self):
         run("helm", "lint", "--strict", *HELM[3:])
         plain = render()
-        kinds = ["ConfigMap", "Job", "Job", "PodDisruptionBudget", "Role", "RoleBinding", "Secret", "Service", "Service", "ServiceAccount", "StatefulSet"]
+        kinds = ["ConfigMap", "Job", "Job", "NetworkPolicy", "PodDisruptionBudget", "Role", "RoleBinding", "Secret", "Service", "Service", "ServiceAccount", "StatefulSet"]
         self.assertEqual(sorted(part["kind"] for part in plain), kinds)
         full = render(
             nodes=1, database="123", existingSecret="ours", storageClass="fast", serviceAccountName="s3",
@@ -118,8 +131,32 @@ class Chart(unittest.TestCase):
         for values, port in ({}, "writer"), ({"writers": "many"}, "postgres"), ({"endpoint": {"enabled": False}}, "postgres"):
             self.assertEqual(of_kind("Service", render(**values))["shop-synapse"]["ports"][0]["targetPort"], port)
 
+    def test_other_pods_reach_only_the_ports_that_applications_need(self) -> None:
+        other_release = {"app.kubernetes.io/name": "synapsedb", "app.kubernetes.io/instance": "other"}
+        for values, ports in [
+            ({}, {5000, 5001, 7401}),
+            # As after `helm upgrade --reuse-values` from a chart without these values.
+            ({"networkPolicy": None, "clusterDomain": None, "endpoint": {"certificateNames": None}}, {5000, 5001, 7401}),
+            ({"writers": "many"}, {5000, 5001, 5432, 7401}),
+            ({"endpoint": {"enabled": False}}, {5432, 7401}),
+        ]:
+            with self.subTest(values):
+                self.assertEqual(reached(render(**values), other_release), ports)
+        self.assertEqual(of_kind("NetworkPolicy", render(networkPolicy={"enabled": False})), {})
+
+    def test_named_clients_and_monitors_get_their_ports_and_the_release_keeps_its_own(self) -> None:
+        web, prometheus = {"app": "web"}, {"app": "prometheus"}
+        peers = {"clients": [{"podSelector": {"matchLabels": web}}], "monitoring": [{"podSelector": {"matchLabels": prometheus}}]}
+        parts = render(networkPolicy=peers, cells=[{"name": "b", "nodes": 1}], backup=ON_A_CLAIM)
+        for part in parts:
+            kubernetes_validate.validate(part, "1.34", strict=True)
+        self.assertEqual([reached(parts, labels) for labels in (web, prometheus, {})], [{5000, 5001, 7401}, {7403}, set()])
+        jobs = [spec["jobTemplate"]["spec"] for spec in of_kind("CronJob", parts).values()]
+        for spec in *of_kind("StatefulSet", parts).values(), *jobs:
+            self.assertEqual(reached(parts, spec["template"]["metadata"]["labels"]), {5432, 7401})
+
     def test_wrong_values_are_refused_by_name(self):
-        for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
+        for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all", "networkPolicy.client=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))
 
     def test_cells_that_could_not_work_are_refused_by_name(self):
@@ -189,6 +226,23 @@ class Chart(unittest.TestCase):
         self.addCleanup(compose.down)
         compose.up()
         return compose, names
+
+    def test_clients_verify_an_endpoint_under_the_names_of_the_service_and_no_environment_has_the_password(self) -> None:
+        compose, names = self.start(nodes=1, endpoint={"certificateNames": ["db.shop.test"]})
+        password = (SCRATCH / f"pods/{names[0]}/password/password").read_text()
+        self.assertNotIn(password, compose("--profile=*", "config"))
+        authority = SCRATCH / "chart.crt"
+        authority.write_text(until(lambda: compose.ctl("synapsed0", "cert", "ca")))
+        address = run("docker", "inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "chart-postgres0-1")
+
+        def ask(name: str, port: int, code: int = 0) -> str:
+            return run("psql", verify_full(name, port, authority, address), "-c", "SELECT", env={"PGPASSWORD": password}, code=code)
+
+        service = [f"shop-synapse{rest}" for rest in ("", ".default", ".default.svc", ".default.svc.cluster.local")]
+        for name in *service, "db.shop.test":
+            for port in 5000, 5001:
+                until(lambda: ask(name, port))
+        self.assertIn("does not match", ask("other.test", 5000, code=2))
 
     def test_the_endpoint_of_each_pod_commits_on_the_writer_with_a_quorum_and_reaches_a_second_cell(self):
         # All pods start at once, so those of b call on a cluster that has not begun.

@@ -56,6 +56,12 @@ class Files(unittest.TestCase):
         without = json.loads(compose("config", "--format=json"))["services"]
         self.assertEqual(services["pg1"]["command"][:-1], without["pg1"]["command"])
 
+    def test_bind_opens_only_the_ports_that_ask_for_a_password(self) -> None:
+        self.assertEqual(set(as_shipped.published().values()), {"127.0.0.1"})
+        for variable, ports in ("BIND", {3000, 5000, 5001, 5432}), ("MONITOR_BIND", {7403, 9090}):
+            published = Compose("endpoint", *CELLS, **PASSWORDS, **{variable: "10.0.0.1"}).published()
+            self.assertEqual({port for port, address in published.items() if address == "10.0.0.1"}, ports)
+
 
 class Endpoint(unittest.TestCase):
     """One cluster. The tests run in the order of their names, so the failover is that of a cluster with one cell."""

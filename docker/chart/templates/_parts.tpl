@@ -24,6 +24,19 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Values.maxNodes | default 16 | int }}
 {{- end }}
 
+{{/* As JSON. `--reuse-values` can leave it out too, and that must not turn the policy off. */}}
+{{- define "synapsedb.networkPolicy" -}}
+{{ mergeOverwrite (dict "enabled" true) (.Values.networkPolicy | default dict) | toJson }}
+{{- end }}
+
+{{/* The names by which applications reach the endpoints. */}}
+{{- define "synapsedb.certificateNames" -}}
+{{- $name := include "synapsedb.name" . }}
+{{- $service := printf "%s.%s.svc" $name .Release.Namespace }}
+{{- $whole := printf "%s.%s" $service (.Values.clusterDomain | default "cluster.local") }}
+{{- concat (list $name (trimSuffix ".svc" $service) $service $whole) (.Values.endpoint.certificateNames | default list) | join " " }}
+{{- end }}
+
 {{/* A release whose pods have no endpoints, or are told of many writers, keeps those. */}}
 {{- define "synapsedb.writers" -}}
 {{- $present := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "synapsedb.name" .) }}
@@ -96,6 +109,14 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* As a file it is in no container's environment, which the runtime and each `kubectl exec` would show. */}}
+{{- define "synapsedb.passwordVolume" -}}
+name: password
+secret:
+  secretName: {{ include "synapsedb.secret" . }}
+  items: [{ key: password, path: password }]
 {{- end }}
 
 {{- define "synapsedb.credentials" -}}

@@ -29,26 +29,29 @@ spec:
           containers:
             - name: backup
               image: {{ include "synapsedb.image" $ }}
+              {{- /* Backticks, because $(…) is how Kubernetes names a variable. */}}
               args:
                 - sh
                 - -ec
                 - |
+                  export PGPASSWORD="`cat /etc/postgres/password`"
                   wal-archive base --dsn 'host={{ $cell.set }}-{{ $index }}.{{ $cell.set }}-nodes user=postgres dbname=postgres'
                   wal-archive prune --keep-window {{ $backup.keepWindow }} --confirm
               env:
                 - { name: SYNAPSE_STORE, value: {{ replace "{node}" (printf "%s%d" $cell.prefix $index) $backup.store | quote }} }
-                - name: PGPASSWORD
-                  valueFrom:
-                    secretKeyRef: { name: {{ include "synapsedb.secret" $ }}, key: password }
               {{- include "synapsedb.credentials" $ | nindent 14 }}
               resources: {{ toJson $.Values.synapsed.resources }}
               {{- include "synapsedb.container" $ | nindent 14 }}
-          {{- with $backup.existingClaim }}
               volumeMounts:
+                - { name: password, mountPath: /etc/postgres, readOnly: true }
+                {{- if $backup.existingClaim }}
                 - { name: archive, mountPath: /archive }
+                {{- end }}
           volumes:
+            - {{ include "synapsedb.passwordVolume" $ | indent 14 | trim }}
+            {{- with $backup.existingClaim }}
             - { name: archive, persistentVolumeClaim: { claimName: {{ quote . }} } }
-          {{- end }}
+            {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -66,9 +66,7 @@ spec:
             - { name: PGDATA, value: /var/lib/postgresql/node }
             - { name: POSTGRES_DB, value: {{ quote .Values.database }} }
             - { name: POSTGRES_INITDB_ARGS, value: --data-checksums }
-            - name: POSTGRES_PASSWORD
-              valueFrom:
-                secretKeyRef: { name: {{ include "synapsedb.secret" . }}, key: password }
+            - { name: POSTGRES_PASSWORD_FILE, value: /etc/postgres/password }
           ports:
             {{- /* The Service finds its port 5432 by this name, and so only in main. */}}
             - { name: {{ eq $cell.name "main" | ternary "postgres" "cell-postgres" }}, containerPort: 5432 }
@@ -89,6 +87,7 @@ spec:
             - { name: postgres, mountPath: /var/lib/postgresql }
             - { name: socket, mountPath: /var/run/postgresql }
             - { name: hba, mountPath: /etc/hba, readOnly: true }
+            - { name: password, mountPath: /etc/postgres, readOnly: true }
             - { name: shm, mountPath: /dev/shm }
             - { name: tmp, mountPath: /tmp }
         - name: synapsed
@@ -121,6 +120,9 @@ spec:
             {{- /* The CronJobs take them. */}}
             - { name: SYNAPSE_BACKUP_EVERY, value: never }
             - { name: SYNAPSE_WRITERS, value: {{ include "synapsedb.writers" . }} }
+            {{- if .Values.endpoint.enabled }}
+            - { name: SYNAPSE_CERTIFICATE_NAMES, value: {{ include "synapsedb.certificateNames" . | quote }} }
+            {{- end }}
             - name: SYNAPSE_EXTRA_CONFIG
               value: |
                 [replication]
@@ -178,6 +180,7 @@ spec:
         - { name: tmp, emptyDir: {} }
         - { name: shm, emptyDir: { medium: Memory } }
         - { name: hba, configMap: { name: {{ $name }} } }
+        - {{ include "synapsedb.passwordVolume" . | indent 10 | trim }}
         - name: authority
           secret:
             secretName: {{ include "synapsedb.secret" . }}
