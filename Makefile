@@ -166,6 +166,13 @@ regress: programs ## PostgreSQL's regression files travel, statement by statemen
 	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \
 	  $$major "$$(realpath .servers/$${major/16/vector}/bin)" $(FILES); done
 
+.PHONY: regress-switchovers
+regress-switchovers: ## Three nodes equal one server after PostgreSQL's regression files and switchovers (Debian; MAJORS=15 FILES=alter_table)
+	@.ci/prerequisites test
+	@$(if $(PROGRAMS),,$(MAKE) --no-print-directory programs)
+	@for major in $(MAJORS); do PYTHONPATH=.servers/python:bin/tests/suites python3 -B bin/tests/regress/switchovers.py \
+	  $(or $(PROGRAMS),target/release)/synapsectl $$major .servers/$${major/16/vector}/bin $(FILES); done
+
 .PHONY: type-oids
 type-oids: ## Renumbered types pass PostgreSQL's regression files, amcheck, dumps and pg_upgrade (SERVERS='14 15 vector 17 18 postgis')
 	@.ci/prerequisites test && .ci/prerequisites postgis
