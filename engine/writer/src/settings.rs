@@ -102,7 +102,7 @@ impl Settings {
         let round = &mut *self.round.lock().await;
         // The role is read after the files, so what a writer's client has changed is never taken for a peer's difference.
         let before = round.server.clone();
-        let (mut has_reloaded, me) = (round.read(local).await?, local.shared.me.to_string());
+        let (has_reloaded, me) = (round.read(local).await?, local.shared.me.to_string());
         let epoch = local.gates.memory.lock().epoch();
         let epoch = local.gates.writer().map(|_| epoch);
         let takes_over = epoch.is_some() && round.epoch != epoch;
@@ -131,8 +131,12 @@ impl Settings {
                 });
                 changes.extend(round.server.change(RUNS_JOBS, wanted).inspect(|_| reloads = true));
             }
+            let names = Vec::from_iter(changes.iter().map(|(name, _)| name.clone()));
             self.change(local, round, changes, reloads).await?;
-            has_reloaded |= round.read(local).await?;
+            // What a client of this new writer has changed meanwhile is left for the next round to find.
+            if !names.is_empty() {
+                round.server.take_lines(&names, files(local).await?);
+            }
         }
         let mut now = epoch.map(|_| round.server.publish(&me, agreed.as_ref(), has_reloaded));
         if let Some(now) = &mut now {
@@ -171,11 +175,7 @@ impl Round {
     async fn read(&mut self, local: &Local) -> Result<bool, Error> {
         let loaded_at: String = local.value("SELECT pg_conf_load_time()::text").await?;
         let has_reloaded = loaded_at != self.loaded_at;
-        self.server.files.clear();
-        for row in local.rows("SELECT * FROM synapse.file_settings()", &[]).await? {
-            let (value, is_altered) = (row.try_get(1)?, row.try_get(2)?);
-            self.server.files.insert(row.try_get(0)?, Entry { value, is_altered });
-        }
+        self.server.files = files(local).await?;
         if has_reloaded {
             self.server.known.clear();
             for row in local.rows("SELECT * FROM synapse.cell_settings()", &[]).await? {
@@ -191,6 +191,16 @@ impl Round {
         self.loaded_at = loaded_at;
         Ok(has_reloaded)
     }
+}
+
+/// What the server's configuration files say.
+async fn files(local: &Local) -> Result<BTreeMap<String, Entry>, Error> {
+    let mut files = BTreeMap::new();
+    for row in local.rows("SELECT * FROM synapse.file_settings()", &[]).await? {
+        let (value, is_altered) = (row.try_get(1)?, row.try_get(2)?);
+        files.insert(row.try_get(0)?, Entry { value, is_altered });
+    }
+    Ok(files)
 }
 
 /// The name of the cell's settings in the metadata log.

@@ -93,6 +93,13 @@ impl Server {
         Vec::from_iter(names.filter(is_changed).filter(|_| !before.known.is_empty()).cloned())
     }
 
+    /// Takes the lines of these names from a later reading, and no others.
+    pub(crate) fn take_lines(&mut self, names: &[String], later: BTreeMap<String, Entry>) {
+        self.files.retain(|name, _| !names.contains(name));
+        self.files
+            .extend(later.into_iter().filter(|(name, _)| names.contains(name)));
+    }
+
     /// Makes this server's values of these names the cell's.
     pub(crate) fn publish_also(&self, agreed: &mut Agreed, names: &BTreeSet<String>, has_reloaded: bool) {
         for name in names {

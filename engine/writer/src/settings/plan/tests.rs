@@ -99,3 +99,14 @@ fn the_stored_form_stays_readable() {
     let agreed = server("timezone=UTC").publish("n1", None, false);
     assert_eq!(serde_json::from_str::<Agreed>(golden).unwrap(), agreed);
 }
+
+#[test]
+fn a_reset_while_a_new_writer_takes_over_reaches_the_others() {
+    let first = server("statement_timeout:=5 timezone=Asia/Tokyo").publish("n1", None, false);
+    let mut next = server("statement_timeout:=5");
+    next.take_lines(&["timezone".to_owned()], server("timezone:=Asia/Tokyo").files);
+    let second = next.publish("n2", Some(&first), false);
+    let third = server("timezone:=Asia/Tokyo").publish("n2", Some(&second), true);
+    let former = server("statement_timeout:=5 timezone=Asia/Tokyo");
+    assert_eq!(changes(&former, &third), "statement_timeout=reset");
+}
