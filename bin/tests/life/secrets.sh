@@ -14,6 +14,8 @@ says 'adopt --admin-dsn (hidden) --from (hidden) --passwords' arguments
 restart 1
 ready 1
 is 'synapsed --config n1.toml ' arguments
+# Parameters of the daemon's statements hold rows, and the key of the node.
+if grep -i 'parameters: .*\\x' pg1.log; then false; fi
 lacks hunter2 "/proc/${daemons[1]}/environ"
 says 'error*(hidden)' synapsectl wait --timeout 'postgresql://me:hunter2@host'
 

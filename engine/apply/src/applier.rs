@@ -354,6 +354,10 @@ impl Applier {
                 let name = origin.node.to_string();
                 self.shared.counters.applied(&name, count as u64);
                 self.shared.wake_applier();
+                if std::mem::take(&mut self.feed(origin).had_huge_row) {
+                    self.sessions.remove(&origin);
+                    self.sessions.insert(origin, session(&self.shared, origin).await?);
+                }
                 Ok(true)
             }
             Err(Failure::Broken(error)) => Err(error),

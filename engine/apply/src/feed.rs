@@ -18,13 +18,17 @@ use gathering::Gathering;
 /// Blocks read ahead of the applier, per origin. They may be as small as a transaction, and many are merged.
 const AHEAD_BLOCKS: usize = 512;
 /// Bytes of rows read ahead of the applier, per origin; a block that is larger by itself is read alone.
-const AHEAD_BYTES: usize = 2 << 20;
+const AHEAD_BYTES: u32 = 2 << 20;
+/// Only a single row makes a block so large.
+const HUGE_BYTES: usize = 16 << 20;
 
 /// The transactions of one origin that are not applied here.
 #[derive(Debug)]
 pub(crate) struct Feed {
     blocks: mpsc::Receiver<Result<Ahead, Error>>,
     current: Option<(Arc<Block>, usize)>,
+    /// Whether a huge row was passed. A session keeps buffers of the size of its largest statement.
+    pub(crate) had_huge_row: bool,
 }
 
 /// A block that was read ahead, and its share of the read-ahead limit.
@@ -77,7 +81,11 @@ impl Feed {
                 }
             }
         });
-        Feed { blocks, current: None }
+        Feed {
+            blocks,
+            current: None,
+            had_huge_row: false,
+        }
     }
 
     /// The next transaction, if it is there.
@@ -114,7 +122,8 @@ impl Feed {
 
     /// Goes past the transaction that was peeked at.
     pub(crate) fn pass(&mut self) {
-        if let Some((_, at)) = &mut self.current {
+        if let Some((block, at)) = &mut self.current {
+            self.had_huge_row |= block.changes.bytes() > HUGE_BYTES;
             *at += 1;
         }
     }
@@ -130,7 +139,7 @@ async fn read(
     let log = shared.logs.journal.log(origin)?;
     let (mut reader, mut gathering) = (log.read_after(after)?, Gathering::new(shared, log));
     let mut grown = shared.logs.growth.of(origin);
-    let room = Arc::new(Semaphore::new(AHEAD_BYTES));
+    let room = Arc::new(Semaphore::new(AHEAD_BYTES as usize));
     loop {
         grown.borrow_and_update();
         let Some(block) = damage::next_block(shared, &mut reader).await? else {
@@ -142,11 +151,10 @@ async fn read(
         gathering.before(block.header()).await;
         // The block need not be durable here: peers keep it until this node says that it is, and send it again after a
         // crash.
-        let block = Arc::new(shared.decide(&block).await?);
-        let bytes = block.changes.bytes().clamp(1, AHEAD_BYTES);
-        let permits = u32::try_from(bytes).expect("it is at most a few megabytes");
+        let permits = block.header().raw_bytes.clamp(1, AHEAD_BYTES);
         let share = Arc::clone(&room).acquire_many_owned(permits).await;
         let _share = share.expect("nobody closes it");
+        let block = Arc::new(shared.decide(&block).await?);
         if blocks.send(Ok(Ahead { block, _share })).await.is_err() {
             return Ok(());
         }

@@ -1,18 +1,22 @@
 //! A node whose term as the writer has ended takes back its void commits (`docs/internals/decisions/0023-void-commits.md`).
 
 mod orphans;
+mod rows;
+mod slices;
 mod tail;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_change::Part;
 use synapse_engine_context::error::Error;
 use synapse_engine_context::provisional::{OwnTerm, UndoStep, Voided, committing};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_context::stream::lock;
 use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{KeyHash, RowId};
 use synapse_engine_plan::Span;
+use synapse_engine_plan::undo::Undo;
 use synapse_engine_replication::{Decided, MarkerKind};
 use synapse_engine_statements::{Begin, Session, Transaction};
 use synapse_wal_retry::{Failures, Schedule};
@@ -23,7 +27,8 @@ use crate::applier::Applier;
 use crate::batch::{Failure, as_json};
 use crate::orphans::Keys;
 use orphans::Suspects;
-use tail::{Tail, impossible};
+use slices::Slices;
+use tail::{Survey, Tail, impossible};
 
 /// Whether the rows were taken back before a crash. And an id far ahead, which lets every row pass the guard.
 const BEFORE: &str = "SELECT EXISTS (SELECT FROM synapse.voided WHERE origin = $1 AND lsn = $2::text::pg_lsn), \
@@ -41,11 +46,7 @@ impl Applier {
     /// outdated then.
     pub(crate) async fn leave_doubt(&mut self) -> Result<bool, Error> {
         let (shared, began, mut rewound) = (Arc::clone(&self.shared), Instant::now(), false);
-        let say = |why: Option<String>| {
-            shared
-                .fates
-                .send_if_modified(|fates| std::mem::replace(&mut fates.rewinding, why) != fates.rewinding)
-        };
+        let say = |why| say(&shared, why);
         let mut failures = Failures::to("undo void commits");
         while let Some(term) = shared.state().term.filter(|_| shared.is_in_doubt()) {
             let step = {
@@ -99,40 +100,36 @@ impl Applier {
         )
         .await?;
         self.applying.refresh(&mut self.catalog).await?;
-        let tail = self.tail(epoch, end).await?;
-        let (Some(first), Some(last), true) = (tail.void.first(), tail.void.last(), shared.members().count() > 1)
-        else {
+        let survey = Survey::of(self.tail(epoch, end).await?).await?;
+        let Some((first, last)) = survey.span.filter(|_| shared.members().count() > 1) else {
             shared.change_state(|state| state.term = None)?;
             return Ok(false);
         };
         let void = Voided {
             origin: shared.me,
             epoch,
-            first: first.stamp().txn.lsn,
-            last: last.stamp().txn.lsn,
+            first,
+            last,
         };
-        let (commits, through) = (
-            tail.void.len(),
-            self.sessions.keys().next().copied().unwrap_or(shared.me),
-        );
+        let through = self.sessions.keys().next().copied().unwrap_or(shared.me);
         let mut session = self.take_session(through)?;
         session.forget_tables();
-        let done = self.take_back(&mut session, void, end, tail).await;
+        let done = self.take_back(&mut session, void, end, &survey).await;
         self.sessions.insert(through, session);
         done.inspect_err(|failure| _ = self.pauses_domain_checks(failure))?;
         captured::flush(&self.catalog).await?;
         shared.note_void(void)?;
         tracing::warn!(
-            commits,
+            commits = survey.commits,
             epoch,
             "undid commits that had reached no quorum; synapse.voided has them"
         );
         Ok(true)
     }
 
-    async fn tail(&self, epoch: u64, end: Lsn) -> Result<Tail, Failure> {
+    async fn tail(&self, epoch: u64, end: Lsn) -> Result<Tail<'_>, Error> {
         let carried = parts::carried(&self.catalog).await?.into_values().collect();
-        Tail::read(&self.shared, &self.kernel, (epoch, end), &carried).await
+        Tail::new(&self.shared, epoch, end, carried)
     }
 
     /// The gate is shut, but a commit may have passed it before.
@@ -160,7 +157,7 @@ impl Applier {
         }
     }
 
-    async fn take_back(&self, session: &mut Session, void: Voided, end: Lsn, seen: Tail) -> Result<(), Failure> {
+    async fn take_back(&self, session: &mut Session, void: Voided, end: Lsn, survey: &Survey) -> Result<(), Failure> {
         let (shared, origin, first, last) = (&self.shared, void.origin, void.first, void.last);
         let before = self
             .catalog
@@ -185,82 +182,92 @@ impl Applier {
             commit_ts: synapse_engine_context::clock::now(),
             ..self.begin(kind, Span { origin, first, last }, None, &decided)
         };
-        let tables: Vec<_> = seen.undo.0.into_values().map(|touched| touched.table).collect();
+        let tables = Vec::from_iter(survey.tables.values().cloned());
         let mut transaction = session.begin(begin).await?;
         transaction.lock_tables(&tables).await?;
         // Others may have written these rows until now.
         self.until_journalled().await?;
-        let mut tail = self.tail(void.epoch, end).await?;
-        self.require_nothing_discarded(&tail).await?;
-        let position = lock(&self.kernel).position_for_undo();
-        tail.complete(shared, &position).await?;
-        // Only a later write can have left an orphan.
-        let keys = match tail.later {
-            0 => Keys::default(),
-            _ => crate::orphans::read(&self.catalog).await?,
-        };
-        undo(transaction, &tail, &keys).await?;
+        let (mut tail, mut slices) = (self.tail(void.epoch, end).await?, Slices::new(shared, survey));
+        while let Some((next, is_void)) = tail.next().await? {
+            if is_void && matches!(next.part(), Part::Whole | Part::Middle(0)) {
+                let at = next.block.transactions[next.at].commit_ts;
+                transaction.void(next.stamp().txn, at, &as_json(&next)).await?;
+            }
+            slices.push(&next, is_void)?;
+        }
+        self.undo(&mut transaction, &mut slices).await?;
+        transaction.commit().await?;
+        if slices.later > 0 {
+            tracing::warn!(
+                changes = slices.later,
+                "later changes on this node may rest on rows that were undone; when it has caught up, run `synapsectl verify` and `synapsectl conflict list`"
+            );
+        }
         self.applying.orphans.noted();
         Ok(())
     }
 
-    /// The journal has the delete of a displaced row as an ordinary one, and nothing of its place among its rivals.
-    async fn require_nothing_discarded(&self, tail: &Tail) -> Result<(), Error> {
-        let directory = self.shared.directory();
-        for found in self.catalog.query(DISCARDED, &[]).await? {
-            let (table, key) = (
-                directory.get(found.get(0), found.get(1)),
-                KeyHash::from_hex(found.get(2)),
-            );
-            if let Some((table, key)) = table.zip(key)
-                && let Some(touched) = tail.undo.0.get(&table.id)
-                && touched.rows.contains_key(&RowId { table: table.id, key })
-            {
-                return Err(impossible("one of them has changed or truncated synapse.displaced"));
+    /// Writes what the rows are without the void commits.
+    async fn undo(&self, transaction: &mut Transaction<'_>, slices: &mut Slices<'_>) -> Result<(), Failure> {
+        // Only a later write can have left an orphan.
+        let keys = match slices.later {
+            0 => Keys::default(),
+            _ => crate::orphans::read(&self.catalog).await?,
+        };
+        let (mut suspects, count) = (Suspects::new(&keys), slices.count());
+        let (discarded, position) = (self.discarded().await?, lock(&self.kernel).position_for_undo());
+        let progress = |done: u32| {
+            let percent = 50 * u64::from(done) / u64::from(count);
+            if count > 1 {
+                say(
+                    &self.shared,
+                    Some(format!("it has undone {percent} % of a large commit")),
+                );
+            }
+        };
+        for index in 0..count {
+            progress(index);
+            let undo = slices.undo(index, &self.kernel).await?;
+            require_none_of(&discarded, &undo)?;
+            for touched in undo.tables.values() {
+                suspects.referred_to(transaction, touched).await?;
+                rows::clear(transaction, touched).await?;
             }
         }
-        Ok(())
+        for index in 0..count {
+            progress(count + index);
+            let undo = slices.undo(index, &self.kernel).await?;
+            for touched in undo.tables.values() {
+                rows::restore(transaction, touched, &self.shared, &position).await?;
+                suspects.referring(transaction, touched).await?;
+            }
+        }
+        suspects.note(transaction).await
+    }
+
+    /// The displaced rows that were discarded, and whose rivals are still noted.
+    async fn discarded(&self) -> Result<Vec<RowId>, Error> {
+        let (directory, found) = (self.shared.directory(), self.catalog.query(DISCARDED, &[]).await?);
+        let row = |found: &tokio_postgres::Row| {
+            let table = directory.get(found.get(0), found.get(1))?.id;
+            let key = KeyHash::from_hex(found.get(2))?;
+            Some(RowId { table, key })
+        };
+        Ok(found.iter().filter_map(row).collect())
     }
 }
 
-/// Writes what the rows are without the void commits, and commits.
-async fn undo(mut transaction: Transaction<'_>, tail: &Tail, keys: &Keys) -> Result<(), Failure> {
-    let mut suspects = Suspects::new(keys);
-    for next in &tail.void {
-        transaction
-            .void(
-                next.stamp().txn,
-                next.block.transactions[next.at].commit_ts,
-                &as_json(next),
-            )
-            .await?;
-    }
-    for touched in tail.undo.0.values() {
-        suspects.referred_to(&mut transaction, touched).await?;
-        transaction.execute(&touched.clear(), &HashMap::new()).await?;
-        // A peer's row can have a unique value that another row here has not given up yet. The write that gave it that value
-        // is still to come, and makes the row again.
-        if let rows @ 1.. = transaction
-            .execute(&touched.restore(), &HashMap::new())
-            .await?
-            .dropouts
-            .len()
-        {
-            tracing::warn!(
-                rows,
-                table = touched.table.name,
-                "other rows have the unique values of rows that were undone; run `synapsectl verify` when this node has caught up"
-            );
-        }
-        suspects.referring(&mut transaction, touched).await?;
-    }
-    suspects.note(&mut transaction).await?;
-    transaction.commit().await?;
-    if tail.later > 0 {
-        tracing::warn!(
-            changes = tail.later,
-            "later changes on this node may rest on rows that were undone; when it has caught up, run `synapsectl verify` and `synapsectl conflict list`"
-        );
+/// The journal has the delete of a displaced row as an ordinary one, and nothing of its place among its rivals.
+fn require_none_of(discarded: &[RowId], undo: &Undo) -> Result<(), Error> {
+    let is_touched = |row: &RowId| undo.tables.get(&row.table).is_some_and(|it| it.rows.contains_key(row));
+    if discarded.iter().any(is_touched) {
+        return Err(impossible("one of them has changed or truncated synapse.displaced"));
     }
     Ok(())
+}
+
+/// Tells `status` why this node applies nothing.
+fn say(shared: &Shared, why: Option<String>) {
+    let fates = &shared.fates;
+    fates.send_if_modified(|fates| std::mem::replace(&mut fates.rewinding, why) != fates.rewinding);
 }

@@ -296,7 +296,7 @@ impl Capture {
             return self.small(committed, term, rest).await;
         }
         if !rest.is_empty() {
-            stream.append(&rest)?;
+            stream.append(rest)?;
         }
         self.large(committed, term, stream).await
     }

@@ -242,21 +242,19 @@ impl ChangeSet {
         range: std::ops::Range<usize>,
         keep: impl Fn(u32) -> bool,
     ) -> Result<(), Full> {
-        for at in range {
-            let flat = other.changes[at];
-            if keep(flat.xid) {
-                let relation = &other.relations[flat.relation as usize];
-                let first = flat.first_value as usize;
-                let count = flat.op.tuples() * relation.columns.len();
-                self.push(
-                    relation,
-                    flat.op,
-                    flat.xid,
-                    (first..first + count).map(|v| other.value(v)),
-                )?;
-            }
+        for at in range.filter(|at| keep(other.changes[*at].xid)) {
+            self.copy(other, at, other.changes[at].xid)?;
         }
         Ok(())
+    }
+
+    /// Appends the change `at` of `other`, as one of `xid`.
+    pub fn copy(&mut self, other: &ChangeSet, at: usize, xid: u32) -> Result<(), Full> {
+        let flat = other.changes[at];
+        let relation = &other.relations[flat.relation as usize];
+        let first = flat.first_value as usize;
+        let count = flat.op.tuples() * relation.columns.len();
+        self.push(relation, flat.op, xid, (first..first + count).map(|v| other.value(v)))
     }
 
     /// The change at `at`.

@@ -1,5 +1,5 @@
-use std::borrow::Cow;
 use std::cell::RefCell;
+use std::io::Cursor;
 
 use rkyv::util::AlignedVec;
 use zstd::bulk::{Compressor, Decompressor};
@@ -14,9 +14,8 @@ const LEVEL: i32 = 1;
 /// the few hundred saved bytes are worth. Under load, blocks hold many transactions and exceed this size.
 const WORTH_COMPRESSING: usize = 1_024;
 
-/// A payload as it is stored, with its size before compression and whether it was compressed.
-pub(crate) struct Packed<'a> {
-    pub(crate) stored: Cow<'a, [u8]>,
+/// The size of a payload before and after compression, and whether it was compressed.
+pub(crate) struct Packed {
     pub(crate) raw_bytes: u32,
     pub(crate) stored_bytes: u32,
     pub(crate) compressed: bool,
@@ -30,27 +29,31 @@ thread_local! {
         RefCell::new(Decompressor::new().expect("a decompressor needs memory only"));
 }
 
-/// Compresses `raw` if it is large enough to be worth it and becomes smaller.
-pub(crate) fn pack(raw: &[u8]) -> Result<Packed<'_>> {
+/// Appends `raw` to `out`, compressed if it is large enough to be worth it and becomes smaller.
+pub(crate) fn pack(raw: &[u8], out: &mut Vec<u8>) -> Result<Packed> {
     let raw_bytes = u32::try_from(raw.len())
         .ok()
         .filter(|bytes| *bytes <= RAW_BYTES_MAX)
         .ok_or_else(|| Error::too_large(raw.len(), RAW_BYTES_MAX))?;
+    let start = out.len();
+    out.reserve_exact(zstd::zstd_safe::compress_bound(raw.len()) + ALIGNMENT);
     if raw.len() >= WORTH_COMPRESSING {
-        let frame = COMPRESSOR
-            .with_borrow_mut(|compressor| compressor.compress(raw))
+        let mut end = Cursor::new(&mut *out);
+        end.set_position(start as u64);
+        let length = COMPRESSOR
+            .with_borrow_mut(|compressor| compressor.compress_to_buffer(raw, &mut end))
             .expect("the buffer has the size that zstd asks for");
-        if let Some(stored_bytes) = u32::try_from(frame.len()).ok().filter(|bytes| *bytes < raw_bytes) {
+        if let Some(stored_bytes) = u32::try_from(length).ok().filter(|bytes| *bytes < raw_bytes) {
             return Ok(Packed {
-                stored: Cow::Owned(frame),
                 raw_bytes,
                 stored_bytes,
                 compressed: true,
             });
         }
+        out.truncate(start);
     }
+    out.extend_from_slice(raw);
     Ok(Packed {
-        stored: Cow::Borrowed(raw),
         raw_bytes,
         stored_bytes: raw_bytes,
         compressed: false,

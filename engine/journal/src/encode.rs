@@ -1,3 +1,5 @@
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 use rkyv::rancor;
 use synapse_engine_change::{Block, Part};
@@ -54,10 +56,10 @@ impl EncodedBlock {
         }
         let unreadable = |_: rancor::Error| malformed(BlockHeader::LENGTH, "the payload is no archive of transactions");
         let block = match self.header.version {
-            1 => rkyv::access::<v1::ArchivedTransactions, _>(&payload)
+            1 => rkyv::access::<v1::ArchivedTransactions<'_>, _>(&payload)
                 .map_err(unreadable)?
                 .to_block(self.header.origin)?,
-            _ => rkyv::access::<v2::ArchivedTransactions, _>(&payload)
+            _ => rkyv::access::<v2::ArchivedTransactions<'_>, _>(&payload)
                 .map_err(unreadable)?
                 .to_block(self.header.origin)?,
         };
@@ -69,11 +71,13 @@ impl EncodedBlock {
     }
 }
 
-/// Encodes, compresses and checksums a block, once for disk and all peers.
+/// Encodes, compresses and checksums a block, once for disk and all peers. One that is given is freed before the
+/// compression.
 ///
 /// # Errors
 /// [`Error::TooLarge`] over [`crate::RAW_BYTES_MAX`]; [`Error::Invalid`] when transactions or changes are out of order.
-pub fn encode_block(block: &Block) -> Result<EncodedBlock> {
+pub fn encode_block(given: impl Borrow<Block>) -> Result<EncodedBlock> {
+    let block = given.borrow();
     let (version, payload) = if block.transactions.iter().any(|txn| txn.term.is_some()) {
         (2, archive(&v2::Transactions::of(block)?)?)
     } else {
@@ -84,6 +88,7 @@ pub fn encode_block(block: &Block) -> Result<EncodedBlock> {
         ..local(Kind::Transactions, block.origin, Lsn::ZERO, 0)
     };
     let header = describing(block, header).ok_or(Error::invalid("it has no transaction"))?;
+    drop(given);
     frame(header, &payload)
 }
 
@@ -138,16 +143,15 @@ pub(crate) fn archive(
 }
 
 fn frame(header: BlockHeader, payload: &[u8]) -> Result<EncodedBlock> {
-    let packed = pack(payload)?;
+    let mut bytes = vec![0; BlockHeader::LENGTH];
+    let packed = pack(payload, &mut bytes)?;
     let header = BlockHeader {
         raw_bytes: packed.raw_bytes,
         stored_bytes: packed.stored_bytes,
         compressed: packed.compressed,
         ..header
     };
-    let mut bytes = Vec::with_capacity(header.block_bytes());
-    bytes.extend_from_slice(&header.to_bytes());
-    bytes.extend_from_slice(&packed.stored);
+    bytes[..BlockHeader::LENGTH].copy_from_slice(&header.to_bytes());
     bytes.resize(header.block_bytes(), 0);
     seal(&mut bytes);
     Ok(EncodedBlock {

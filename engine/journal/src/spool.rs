@@ -1,3 +1,4 @@
+use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -86,17 +87,17 @@ impl Spool {
     ///
     /// # Errors
     /// [`Error::TooLarge`] over [`RAW_BYTES_MAX`]; [`Error::Io`]. The spool is then unchanged.
-    pub fn append(&mut self, changes: &ChangeSet) -> Result<()> {
-        let payload = archive(&v1::Changes::of(changes))?;
-        let packed = pack(&payload)?;
-        let mut chunk = Vec::with_capacity(HEADER + packed.stored.len());
-        chunk.extend_from_slice(&MAGIC);
-        chunk.extend_from_slice(&VERSION.to_le_bytes());
-        chunk.extend_from_slice(&u16::from(packed.compressed).to_le_bytes());
-        chunk.extend_from_slice(&[0; 4]);
-        chunk.extend_from_slice(&packed.raw_bytes.to_le_bytes());
-        chunk.extend_from_slice(&packed.stored_bytes.to_le_bytes());
-        chunk.extend_from_slice(&packed.stored);
+    pub fn append(&mut self, changes: impl Borrow<ChangeSet>) -> Result<()> {
+        let payload = archive(&v1::Changes::of(changes.borrow()))?;
+        // A single row may be larger than all other memory of the daemon.
+        drop(changes);
+        let mut chunk = vec![0; HEADER];
+        let packed = pack(&payload, &mut chunk)?;
+        chunk[..4].copy_from_slice(&MAGIC);
+        chunk[4..6].copy_from_slice(&VERSION.to_le_bytes());
+        chunk[6..8].copy_from_slice(&u16::from(packed.compressed).to_le_bytes());
+        chunk[12..16].copy_from_slice(&packed.raw_bytes.to_le_bytes());
+        chunk[16..HEADER].copy_from_slice(&packed.stored_bytes.to_le_bytes());
         let crc = crc32fast::hash(&chunk);
         chunk[8..12].copy_from_slice(&crc.to_le_bytes());
         if let Some((space, lent)) = &mut self.lent {
@@ -176,10 +177,11 @@ impl Replay<'_> {
             return Err(self.damaged("the checksum does not match"));
         }
         let payload = unpack(&stored, raw_bytes, header[6] != 0)?;
-        let set = rkyv::access::<v1::ArchivedChanges, rancor::Error>(&payload)
+        drop(stored);
+        let set = rkyv::access::<v1::ArchivedChanges<'_>, rancor::Error>(&payload)
             .map_err(|_| self.damaged("the payload is no archive of changes"))?
             .to_set()?;
-        self.offset += (HEADER + stored.len()) as u64;
+        self.offset += HEADER as u64 + u64::from(stored_bytes);
         if !set.parts().1.iter().any(|change| self.skip.contains(&change.xid)) {
             return Ok(set);
         }

@@ -14,18 +14,18 @@ use crate::error::Result;
 
 /// A block of transactions.
 #[derive(Archive, Serialize)]
-pub(crate) struct Transactions {
+pub(crate) struct Transactions<'a> {
     /// The entries of all contexts, one context after the other.
     context_entries: Vec<ContextEntry>,
     /// Where each context ends in `context_entries`. Transactions refer to their context by its index here.
     context_ends: Vec<u32>,
     transactions: Vec<Transaction>,
-    changes: Changes,
+    changes: Changes<'a>,
 }
 
-impl Transactions {
+impl<'a> Transactions<'a> {
     /// Flattens `block`.
-    pub(crate) fn of(block: &Block) -> Result<Self> {
+    pub(crate) fn of(block: &'a Block) -> Result<Self> {
         let (context_entries, context_ends, transactions) = transactions::flatten(block)?;
         Ok(Transactions {
             context_entries,
@@ -36,7 +36,7 @@ impl Transactions {
     }
 }
 
-impl ArchivedTransactions {
+impl ArchivedTransactions<'_> {
     /// Restores the block.
     pub(crate) fn to_block(&self, origin: Origin) -> Result<Block> {
         let changes = self.changes.to_set()?;

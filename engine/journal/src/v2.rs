@@ -10,13 +10,13 @@ use crate::v1;
 
 /// A block of transactions, and the term of each.
 #[derive(Archive, Serialize)]
-pub(crate) struct Transactions {
-    plain: v1::Transactions,
+pub(crate) struct Transactions<'a> {
+    plain: v1::Transactions<'a>,
     terms: Vec<Option<u64>>,
 }
 
-impl Transactions {
-    pub(crate) fn of(block: &Block) -> Result<Self> {
+impl<'a> Transactions<'a> {
+    pub(crate) fn of(block: &'a Block) -> Result<Self> {
         Ok(Transactions {
             plain: v1::Transactions::of(block)?,
             terms: block.transactions.iter().map(|txn| txn.term).collect(),
@@ -24,7 +24,7 @@ impl Transactions {
     }
 }
 
-impl ArchivedTransactions {
+impl ArchivedTransactions<'_> {
     pub(crate) fn to_block(&self, origin: Origin) -> Result<Block> {
         let mut block = self.plain.to_block(origin)?;
         if self.terms.len() != block.transactions.len() {

@@ -1,14 +1,16 @@
 //! What the rows of void commits would be without them.
+//!
+//! Each row's fate follows from the changes of that row alone. So a large undo is worked out in [`Slice`]s, one at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_engine_change::{Change, Old, Tuple};
-use synapse_engine_identity::{Hlc, RowId, TableId, TxnId};
+use synapse_engine_change::{Change, Old, Tuple, Value};
+use synapse_engine_identity::{Hlc, KeyHash, RowId, TableId, TxnId};
 use synapse_engine_replication::Rules;
 
 use crate::batch::present;
-use crate::{Added, Batch, Error, KeylessStep, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
+use crate::{Added, Batch, Error, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
 
 /// A row without the void commits.
 #[derive(Debug)]
@@ -24,7 +26,38 @@ pub enum Without {
 /// A void commit.
 pub type Commit = (TxnId, Hlc);
 
-/// What void commits did to one table.
+/// One of `count` parts into which rows fall by their hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Slice {
+    /// From 0.
+    pub index: u32,
+    /// At least 1.
+    pub count: u32,
+}
+
+impl Slice {
+    /// The slices of the rows that a change writes. A TRUNCATE has none, and concerns all.
+    #[must_use]
+    pub fn of(mapping: &Mapping, change: &Change<'_>, count: u32) -> [Option<Slice>; 2] {
+        let rows = match mapping.table().has_key() {
+            true => rows_of(mapping, change),
+            false => keyless_rows(mapping, change).map(|row| Some(row?.0)),
+        };
+        rows.map(|row| Some(Slice::with(row?, count)))
+    }
+
+    const fn with(row: RowId, count: u32) -> Slice {
+        let [a, b, c, d, ..] = row.key.0;
+        let index = u32::from_le_bytes([a, b, c, d]) % count;
+        Slice { index, count }
+    }
+
+    fn has(self, row: RowId) -> bool {
+        Slice::with(row, self.count) == self
+    }
+}
+
+/// What void commits did to the rows of one table that are in a slice.
 #[derive(Debug)]
 pub struct Touched {
     /// The table.
@@ -33,13 +66,38 @@ pub struct Touched {
     pub rows: BTreeMap<RowId, (Whole, Without)>,
     /// The first void commit that wrote each of them.
     pub by: BTreeMap<RowId, Commit>,
-    /// Without a key: rows that came (true) or went, in order.
-    pub keyless: Vec<(bool, Whole, Commit)>,
+    /// Without a key, by the hash of all values: how many such rows more there are than without the void commits.
+    pub keyless: BTreeMap<RowId, (Whole, isize, Commit)>,
+    /// The first void commit that wrote the table.
+    first: Commit,
 }
 
-/// Takes this node's changes after the end of its term, in order.
-#[derive(Debug, Default)]
-pub struct Undo(pub BTreeMap<TableId, Touched>);
+/// Takes this node's changes after the end of its term, in order. It needs those that write a row of its slice, each
+/// TRUNCATE, and the first void change of each table. Others do no harm.
+#[derive(Debug)]
+pub struct Undo {
+    slice: Slice,
+    /// What it has found.
+    pub tables: BTreeMap<TableId, Touched>,
+}
+
+/// The row that goes and the row that comes in a table without a key, each with the hash of its values.
+fn keyless_rows<'a>(mapping: &Mapping, change: &Change<'a>) -> [Option<(RowId, Row<'a>)>; 2] {
+    let (table, (old, new)) = (mapping.table().id, images(change));
+    let hashed = |row: Row<'a>| {
+        let key = KeyHash::of(row.iter().map(|value| match value {
+            Value::Text(bytes) | Value::Binary(bytes) => *bytes,
+            // No text has this byte.
+            Value::Null | Value::Unchanged => b"\0",
+        }));
+        (RowId { table, key }, row)
+    };
+    let (went, came) = (
+        old.map(|old| mapping.row(old.tuple())),
+        new.map(|new| mapping.whole(old, new)),
+    );
+    [went.map(hashed), came.map(hashed)]
+}
 
 fn whole(row: &Row<'_>) -> Whole {
     Whole::of(row.len(), []).with(row)
@@ -55,30 +113,33 @@ fn images<'a>(change: &Change<'a>) -> (Option<Old<'a>>, Option<Tuple<'a>>) {
 }
 
 impl Undo {
+    /// Before the first change.
+    #[must_use]
+    pub const fn new(slice: Slice) -> Self {
+        Undo {
+            slice,
+            tables: BTreeMap::new(),
+        }
+    }
+
     /// A change of a void commit. The first one of each row tells what the row was.
     pub fn void(&mut self, mapping: &Mapping, change: &Change<'_>, by: Commit) {
-        let (table, (old, new)) = (mapping.table(), images(change));
-        let touched = self.0.entry(table.id).or_insert_with(|| Touched {
-            table: Arc::clone(table),
-            rows: BTreeMap::new(),
-            by: BTreeMap::new(),
-            keyless: Vec::new(),
-        });
+        let (slice, table, (old, new)) = (self.slice, mapping.table(), images(change));
+        let touched = self.tables.entry(table.id).or_insert_with(|| Touched::new(table, by));
         let [Some(first), second] = rows_of(mapping, change) else {
-            touched
-                .keyless
-                .extend(old.map(|old| (false, whole(&mapping.row(old.tuple())), by)));
-            touched
-                .keyless
-                .extend(new.map(|new| (true, whole(&mapping.whole(old, new)), by)));
+            for (row, more) in keyless_rows(mapping, change).into_iter().zip([-1, 1]) {
+                if let Some((id, row)) = row.filter(|(id, _)| slice.has(*id)) {
+                    touched.keyless.entry(id).or_insert_with(|| (whole(&row), 0, by)).1 += more;
+                }
+            }
             return;
         };
         let mut was = |row, tuple, without| {
-            touched.by.entry(row).or_insert(by);
-            touched
-                .rows
-                .entry(row)
-                .or_insert_with(|| (whole(&mapping.key_row(tuple)), without));
+            if slice.has(row) {
+                touched.by.entry(row).or_insert(by);
+                let rows = touched.rows.entry(row);
+                rows.or_insert_with(|| (whole(&mapping.key_row(tuple)), without));
+            }
         };
         match old {
             Some(Old::Full(old)) => was(first, old, Without::Known(whole(&mapping.row(old)))),
@@ -92,11 +153,13 @@ impl Undo {
 
     /// A change that stands, such as a write past the endpoints. It acts on the rows as it does at a peer.
     pub fn standing(&mut self, mapping: &Mapping, change: &Change<'_>, rules: &Rules) -> Result<(), Error> {
+        let Some(touched) = self.tables.get_mut(&mapping.table().id) else {
+            return Ok(());
+        };
         if matches!(change, Change::Truncate { .. }) {
-            self.0.remove(&mapping.table().id);
+            *touched = Touched::new(&touched.table, touched.first);
         }
-        let (Some(touched), [Some(first), second]) = (self.0.get_mut(&mapping.table().id), rows_of(mapping, change))
-        else {
+        let [Some(first), second] = rows_of(mapping, change) else {
             return Ok(());
         };
         let (old, new) = images(change);
@@ -107,12 +170,12 @@ impl Undo {
         };
         if let Some(moved) = second {
             touched.rows.remove(&moved);
-            // It may have taken void values along that the stream leaves out.
-            if touched.rows.remove(&first).is_some() && matches!(old, Old::Key(_)) {
-                touched
-                    .rows
-                    .insert(moved, (whole(&mapping.key_row(new)), Without::Unknown));
-                touched.by.insert(moved, touched.by[&first]);
+            // It may have taken void values along that the stream leaves out. Of a row in another slice that is not known.
+            let may_be_void = touched.rows.remove(&first).is_some() || !self.slice.has(first);
+            if may_be_void && matches!(old, Old::Key(_)) && self.slice.has(moved) {
+                let (key, by) = (whole(&mapping.key_row(new)), touched.by.get(&first).copied());
+                touched.rows.insert(moved, (key, Without::Unknown));
+                touched.by.insert(moved, by.unwrap_or(touched.first));
             }
             return Ok(());
         }
@@ -150,40 +213,71 @@ fn updated(row: &Whole, mapping: &Mapping, (old, new): (Old<'_>, Tuple<'_>), rul
 }
 
 impl Touched {
-    /// Deletes all touched rows, so that no void value is in the way of a unique index. Without a key it is the whole undo.
+    fn new(table: &Arc<Table>, first: Commit) -> Self {
+        Touched {
+            table: Arc::clone(table),
+            rows: BTreeMap::new(),
+            by: BTreeMap::new(),
+            keyless: BTreeMap::new(),
+            first,
+        }
+    }
+
+    /// Deletes all touched rows of a table with a key. No row of any slice is restored before all slices are cleared, so that
+    /// no void value is in the way of a unique index.
     #[must_use]
     pub fn clear(&self) -> Batch<'_> {
-        let mut batch = self.batch(Step::Delete, |(key, _)| Some(key));
-        batch.steps.extend(self.keyless.iter().rev().map(|(came, row, _)| {
-            let (table, row) = (Arc::clone(&self.table), row.row());
-            if *came {
-                Step::Keyless {
-                    table,
-                    step: KeylessStep::Delete { old: row },
-                }
-            } else {
-                Step::InsertKeyless {
-                    table,
-                    columns: present(&row),
-                    rows: vec![row],
-                }
-            }
+        self.batch(Step::Delete, self.rows.iter().map(|(id, (key, _))| (*id, key)))
+    }
+
+    /// The rows to delete from a table without a key, equal ones several times.
+    pub fn came(&self) -> impl Iterator<Item = &Whole> {
+        let rows = self.keyless.values();
+        rows.flat_map(|(row, more, _)| std::iter::repeat_n(row, more.max(&0).unsigned_abs()))
+    }
+
+    /// The rows to insert there.
+    pub fn went(&self) -> impl Iterator<Item = &Whole> {
+        let rows = self.keyless.values();
+        rows.flat_map(|(row, more, _)| std::iter::repeat_n(row, more.min(&0).unsigned_abs()))
+    }
+
+    /// Inserts some of [`Self::went`].
+    #[must_use]
+    pub fn put_back<'a>(&self, went: &[&'a Whole]) -> Batch<'a> {
+        let (mut batch, rows) = (Batch::default(), Vec::from_iter(went.iter().map(|row| row.row())));
+        let alike = rows.chunk_by(|one, other| present(one) == present(other));
+        batch.steps.extend(alike.map(|rows| Step::InsertKeyless {
+            table: Arc::clone(&self.table),
+            columns: present(&rows[0]),
+            rows: rows.to_vec(),
         }));
         batch
     }
 
-    /// Inserts the rows that exist without the void commits.
+    /// Inserts the rows with a key that are known to exist without the void commits.
     #[must_use]
     pub fn restore(&self) -> Batch<'_> {
-        self.batch(Step::Insert, |(_, without)| match without {
-            Without::Known(row) => Some(row),
+        self.insert(self.rows.iter().filter_map(|(id, (_, without))| match without {
+            Without::Known(row) => Some((*id, row)),
             Without::Absent | Without::Unknown => None,
-        })
+        }))
     }
 
-    fn batch<'a>(&'a self, step: fn(Rows<'a>) -> Step<'a>, pick: fn(&(Whole, Without)) -> Option<&Whole>) -> Batch<'a> {
+    /// The keys of the rows that a peer has to give.
+    pub fn unknown(&self) -> impl Iterator<Item = (RowId, &Whole)> {
+        let is_unknown = |(_, (_, without)): &(&RowId, &(Whole, Without))| matches!(without, Without::Unknown);
+        self.rows.iter().filter(is_unknown).map(|(id, (key, _))| (*id, key))
+    }
+
+    /// Inserts these rows.
+    pub fn insert<'a>(&self, rows: impl Iterator<Item = (RowId, &'a Whole)>) -> Batch<'a> {
+        self.batch(Step::Insert, rows)
+    }
+
+    fn batch<'a>(&self, step: fn(Rows<'a>) -> Step<'a>, rows: impl Iterator<Item = (RowId, &'a Whole)>) -> Batch<'a> {
         let (mut batch, mut by_columns) = (Batch::default(), BTreeMap::<_, Vec<_>>::new());
-        for (id, row) in self.rows.iter().filter_map(|(id, row)| Some((*id, pick(row)?.row()))) {
+        for (id, row) in rows.map(|(id, row)| (id, row.row())) {
             batch.rows.insert(id, (Arc::clone(&self.table), row.clone()));
             by_columns.entry(present(&row)).or_default().push((id, row));
         }

@@ -63,7 +63,8 @@ pub fn admin_script(role: &str) -> String {
          GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA synapse TO {role};\n\
          GRANT EXECUTE ON FUNCTION synapse.sweep(boolean), synapse.request_waits(text), \
          synapse.on_tables(text, text[], text[]), synapse.functions_of(oid), {}, {} TO {role};\n\
-         GRANT SELECT, UPDATE ON SEQUENCE synapse.ddl_answered, synapse.ddl_missed, synapse.ddl_recorded TO {role};\nCOMMIT;\n\
+         GRANT SELECT, UPDATE ON SEQUENCE synapse.ddl_answered, synapse.ddl_missed, synapse.ddl_recorded TO {role};\n\
+         ALTER ROLE {role} SET log_parameter_max_length = 0;\nCOMMIT;\n\
          SELECT * FROM synapse.sweep(false);\n\
          SELECT synapse.grant_functions(c.oid) FROM pg_class c WHERE c.relkind = 'r' AND c.oid >= 16384;\n{}\
          RESET synapse.ddl;\nRESET client_min_messages;\n",

@@ -1,5 +1,6 @@
 //! Displaced rows, in `synapse.displaced`: rows that lost against rows that exclude them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use postgres_types::Type;
@@ -10,10 +11,9 @@ use tokio_postgres::{Client, Row};
 
 use crate::array::{TextArray, Typed, typed};
 use crate::error::{Error, Result};
-use crate::excluders::key_of;
 use crate::render::{DisplacedSql, displaced, put_displaced};
 use crate::rows::cut;
-use crate::texts::{Texts, read_texts, texts_of};
+use crate::texts::{Texts, read_texts};
 use crate::transaction::Transaction;
 
 /// A displaced row. It is in its table on no node, and is kept in `synapse.displaced`.
@@ -256,21 +256,21 @@ fn text(value: &Option<Vec<u8>>) -> Value {
     value.as_deref().map(String::from_utf8_lossy).into()
 }
 
-/// Reads `columns` of the displaced row whose key is in `key`. Returns `None` if there is no such row.
+/// Reads `columns` of those of these rows that are displaced.
 ///
 /// # Errors
 /// What the server says.
 pub async fn displaced_texts(
     client: &Client,
     table: &Table,
-    key: &synapse_engine_plan::Row<'_>,
+    rows: &[KeyHash],
     columns: &[ColumnId],
-) -> Result<Option<Texts>> {
-    let (rows, sql) = ([key_of(table, &texts_of(key, &table.key))], displaced(table, false));
-    let found = read(client, table, Which::Rows(&rows), sql, "read a displaced row").await?;
-    let Some(Displaced { image, .. }) = found.first() else {
-        return Ok(None);
+) -> Result<BTreeMap<KeyHash, Texts>> {
+    let sql = displaced(table, false);
+    let found = read(client, table, Which::Rows(rows), sql, "read displaced rows").await?;
+    let texts = |Displaced { row, image, .. }: Displaced| {
+        let value = |id: &ColumnId| image.iter().find(|(column, _)| column == id)?.1.clone();
+        (row, columns.iter().map(value).collect())
     };
-    let value = |id: &ColumnId| image.iter().find(|(column, _)| column == id)?.1.clone();
-    Ok(Some(columns.iter().map(value).collect()))
+    Ok(found.into_iter().map(texts).collect())
 }

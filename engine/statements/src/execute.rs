@@ -294,14 +294,14 @@ fn has_rows(step: &Step<'_>) -> bool {
     }
 }
 
-/// An identity column that is GENERATED ALWAYS cannot be set by UPDATE: a key change of such a row goes to the exact
+/// An identity column that is GENERATED ALWAYS cannot be set by UPDATE: a key change of a row with one goes to the exact
 /// path, which deletes and inserts.
 fn can_move(table: &Table) -> bool {
-    !table.key.iter().any(|id| table.at(*id).identity_always)
+    !table.columns.iter().any(|column| column.identity_always)
 }
 
 /// The row id for tables without a key. Nothing reads it.
-const fn nameless(table: &Table) -> RowId {
+pub(crate) const fn nameless(table: &Table) -> RowId {
     RowId {
         table: table.id,
         key: KeyHash([0; 16]),

@@ -1,4 +1,4 @@
-//! Changes of tables without a key, one by one.
+//! Changes of tables without a key.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use synapse_wal_types::Xid;
 
 use crate::array::{Text, typed};
 use crate::error::{Error, Result};
-use crate::execute::{Executed, carried};
+use crate::execute::{Executed, carried, nameless};
 use crate::late;
 use crate::render;
-use crate::rows::bytes_of;
+use crate::rows::{arrays, bytes_of};
 use crate::transaction::Transaction;
 
 impl Transaction<'_> {
@@ -31,13 +31,23 @@ impl Transaction<'_> {
             }
             KeylessStep::Update { old, new } => {
                 let (before, mut after) = (carried(old), carried(new));
-                after.retain(|id| !table.at(*id).identity_always);
+                let is_renumbered = |id: &ColumnId| {
+                    let at = usize::from(id.0);
+                    table.at(*id).identity_always && old[at] != new[at]
+                };
+                let is_renumbered = after.iter().any(is_renumbered);
+                after.retain(|id| is_renumbered || !table.at(*id).identity_always);
                 if after.is_empty() {
                     return Ok(());
                 }
                 let mut values = texts(table, &before, old)?;
                 values.extend(texts(table, &after, new)?);
-                (render::keyless_update(table, &before, &after), values)
+                let update = if is_renumbered {
+                    render::keyless_replace
+                } else {
+                    render::keyless_update
+                };
+                (update(table, &before, &after), values)
             }
         };
         self.own(table).await?;
@@ -61,6 +71,27 @@ impl Transaction<'_> {
             KeylessStep::Update { .. } => &mut executed.update_missing,
         };
         *missing.entry(table.id).or_default() += 1;
+        Ok(())
+    }
+
+    /// Deletes one equal row for each of these, as far as there is one. The table must be locked, and is read once.
+    ///
+    /// # Errors
+    /// What the server says.
+    pub async fn delete_equal(&mut self, table: &Arc<Table>, rows: &[Row<'_>]) -> Result<()> {
+        self.written.add(table);
+        let rows = Vec::from_iter(rows.iter().map(|row| (nameless(table), row.clone())));
+        for rows in rows.chunk_by(|(_, one), (_, other)| carried(one) == carried(other)) {
+            let (client, columns) = (self.enter().await?, carried(&rows[0].1));
+            let (sql, arrays) = (
+                render::delete_equal(table, &columns, "true"),
+                arrays(table, &columns, rows)?,
+            );
+            self.own(table).await?;
+            let deleted = client.execute_typed(&sql, &typed(&arrays, Type::TEXT_ARRAY)).await;
+            deleted.map_err(Error::doing("delete rows of a table without a key"))?;
+            self.leave();
+        }
         Ok(())
     }
 

@@ -18,7 +18,6 @@
 //!
 //! *What it is not.* It decides nothing about conflicts (`engine/replication`), merges nothing (`engine/plan`), reads no
 //! WAL (`wal/client`) and installs nothing (`engine/setup`). It does not retry: [`Error::remedy`] says what would help.
-//! An UPDATE never sets a column GENERATED ALWAYS AS IDENTITY, because PostgreSQL has no way to.
 //!
 //! *Where to start.* [`Session::begin`], then [`Transaction::execute`].
 
@@ -83,5 +82,5 @@ pub use settings::session_settings;
 pub use subset::Subset;
 pub use synapse_engine_plan::Whole;
 pub use synapse_wal_types::ErrorClass;
-pub use texts::{Texts, row_texts, send_again, texts_of};
+pub use texts::{Texts, row_texts, rows_texts, send_again, texts_of};
 pub use transaction::{Begin, Transaction};

@@ -7,12 +7,13 @@
 mod conflict;
 mod displaced;
 mod exclusion;
+mod identity;
 mod keyless;
 mod whole;
 
 pub(crate) use displaced::{DisplacedSql, displaced, put_displaced};
 pub(crate) use exclusion::{answered, apart, sent, standing};
-pub(crate) use keyless::{keyless_delete, keyless_update};
+pub(crate) use keyless::{delete_equal, keyless_delete, keyless_replace, keyless_update};
 pub(crate) use whole::{copy_in, copy_out, delete_others, lock_tables, send_old_rows, truncate, truncate_by_function};
 
 use std::fmt::Write as _;
@@ -77,9 +78,9 @@ pub(crate) fn parameters(op: Op, table: &Table, columns: &[ColumnId]) -> (usize,
         Op::Move => (table.key.len() + columns.len(), true),
         Op::LogConflicts => (columns.len() + conflict::COLUMNS, false),
         Op::Read => (table.key.len(), false),
+        Op::InsertKeyless => (columns.len().max(1), false),
         Op::Insert
         | Op::InsertByKey
-        | Op::InsertKeyless
         | Op::Lock
         | Op::DeleteLocked
         | Op::UpdateLocked
@@ -113,7 +114,9 @@ pub(crate) fn statement(op: Op, table: &Table, columns: &[ColumnId], shape: &Sha
                 (columns, key())
             };
             let set = assignments(table, written, 0, |id| !stays(id));
-            if set.is_empty() {
+            if written.iter().any(|id| identity::is_renumbered(table, *id)) {
+                identity::update(table, written, |id| !stays(id), [&rows, &condition, &set])
+            } else if set.is_empty() {
                 // Only the key is given, so there is nothing to set. The statement only finds out whether the row is as
                 // expected.
                 format!("SELECT u.ord FROM {rows} JOIN ONLY {name} AS t ON {condition} FOR NO KEY UPDATE OF t")
@@ -170,6 +173,9 @@ fn insert(table: &Table, columns: &[ColumnId], arbiter: Arbiter) -> String {
         Arbiter::Key => format!(" ON CONFLICT ({}) DO NOTHING", list(table, &table.key)),
         Arbiter::None => String::new(),
     };
+    if columns.is_empty() {
+        return format!("INSERT INTO {} SELECT FROM {}", relation(table), rows(0, false));
+    }
     let values = columns.iter().enumerate().map(|(at, id)| value(table, *id, at));
     format!(
         "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {}{on_conflict}",
@@ -191,9 +197,9 @@ pub fn writable(table: &Table) -> Vec<ColumnId> {
     columns_where(table, |id| table.at(id).writable)
 }
 
-/// The rows sent.
+/// The rows sent. Those without columns come as one array of nulls, which gives their number.
 pub(crate) fn rows(columns: usize, numbered: bool) -> String {
-    let join = |each: &dyn Fn(usize) -> String| commas((0..columns).map(each));
+    let join = |each: &dyn Fn(usize) -> String| commas((0..columns.max(1)).map(each));
     let (parameters, names) = (join(&|at| format!("${}", at + 1)), join(&|at| format!("c{at}")));
     match numbered {
         true => format!("unnest({parameters}) WITH ORDINALITY AS u({names}, ord)"),
@@ -257,8 +263,7 @@ fn has(table: &Table, columns: &[ColumnId], first: usize) -> String {
 
 /// The `SET` list for the wanted columns. Callers leave out columns of the key if equal values are always the same
 /// bytes. That is not so for all types: `1.0` and `1.00` name the same row, but are different values. PostgreSQL
-/// refuses any value for a column GENERATED ALWAYS AS IDENTITY in an UPDATE, so such a column keeps the value it was
-/// inserted with.
+/// refuses any value for a column GENERATED ALWAYS AS IDENTITY in an UPDATE, so `identity.rs` sees to those.
 fn assignments(table: &Table, columns: &[ColumnId], first: usize, wanted: impl Fn(ColumnId) -> bool) -> String {
     let settable = |id: ColumnId| wanted(id) && !table.at(id).identity_always;
     let set = columns.iter().zip(first..).filter(|(id, _)| settable(**id));

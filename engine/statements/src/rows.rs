@@ -40,6 +40,9 @@ pub(crate) fn bytes_of<'a>(table: &Table, column: ColumnId, row: &Row<'a>) -> Re
 
 /// One parameter for each column.
 pub(crate) fn arrays<'a>(table: &Table, columns: &[ColumnId], rows: &[(RowId, Row<'a>)]) -> Result<Vec<TextArray<'a>>> {
+    if columns.is_empty() {
+        return Ok(vec![TextArray(vec![None; rows.len()])]);
+    }
     let array = |column: &ColumnId| {
         let cells = rows.iter().map(|(_, row)| bytes_of(table, *column, row));
         cells.collect::<Result<Vec<_>>>().map(TextArray)

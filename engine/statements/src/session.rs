@@ -176,12 +176,14 @@ async fn connect_with(config: &Config, tls: impl Tls, options: &Options, more: &
     });
     let doing = Error::doing("set up a session");
     // PostgreSQL has `transaction_timeout` since version 17. A database with encoding SQL_ASCII may hold bytes that are
-    // not UTF-8. The advisory lock lets the session pass the gates of `setup/sql/ddl/fence.sql`.
+    // not UTF-8. The advisory lock lets the session pass the gates of `setup/sql/ddl/fence.sql`. Parameters hold
+    // rows, passwords and the node's key, so the server logs none. Another role has that from the administrator's script.
     let later = concat!(
         "SELECT pg_advisory_lock_shared(",
         advisory!(lock gate_pass),
         "); \
          SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL; \
+         SELECT set_config('log_parameter_max_length', '0', false) WHERE current_setting('is_superuser')::bool; \
          SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII'"
     );
     client.batch_execute(later).await.map_err(doing)?;

@@ -105,22 +105,7 @@ impl Subset {
     pub async fn delete_equal(&self, client: &Client, rows: &[Vec<Option<Bytes>>]) -> Result<()> {
         let array = |at: usize| TextArray(rows.iter().map(|row| row.get(at)?.as_deref()).collect());
         let arrays = Vec::from_iter((0..self.columns.len()).map(array));
-        let value = |(at, id): (usize, &ColumnId)| format!("u.c{at}::{}", cast_type(&self.table.at(*id).type_sql));
-        let values = Vec::from_iter(self.columns.iter().enumerate().map(value)).join(", ");
-        // With IS TRUE the subquery is hashed, whatever joins the planner may use.
-        let sql = format!(
-            "WITH synapse_wanted (line, count) AS MATERIALIZED (\
-                 SELECT ROW({values})::text COLLATE \"C\", count(*)::int4 FROM {} GROUP BY 1), \
-             synapse_found (place, line) AS MATERIALIZED (SELECT ctid, {line} {} AND ({line} IN (SELECT line FROM synapse_wanted)) IS TRUE) \
-             DELETE FROM ONLY {} WHERE ctid = ANY (ARRAY(\
-                 SELECT unnest((array_agg(place) FILTER (WHERE place IS NOT NULL))[:max(count)]) \
-                   FROM (SELECT place, line, NULL::int4 AS count FROM synapse_found \
-                         UNION ALL SELECT NULL, line, count FROM synapse_wanted) AS lines GROUP BY line))",
-            render::rows(self.columns.len(), false),
-            self.from(),
-            relation(&self.table),
-            line = format_args!("ROW({})::text COLLATE \"C\"", self.list()),
-        );
+        let sql = render::delete_equal(&self.table, &self.columns, &self.condition);
         self.write(client, &sql, &typed(&arrays, Type::TEXT_ARRAY))
             .await
             .map(drop)

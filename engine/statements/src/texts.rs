@@ -1,9 +1,11 @@
-//! Reads values of one row by its key as text, for a row that has to be written whole. Also writes values unchanged, so
+//! Reads values of rows by their keys as text, for rows that have to be written whole. Also writes values unchanged, so
 //! that the stream has them.
 
 use std::error::Error as StdError;
 use std::ops::Range;
 
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 use postgres_protocol::escape::escape_identifier;
 use postgres_types::{FromSql, Type};
 use synapse_engine_change::Value;
@@ -11,9 +13,11 @@ use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{Row, Table};
 use tokio_postgres::Client;
 
-use crate::array::{Text, typed};
+use crate::array::{Text, TextArray, typed};
 use crate::error::{Error, Result};
 use crate::name::{cast_type, commas, compared_type, relation};
+use crate::render::{self, Op};
+use crate::rows::place;
 use crate::shape::Shape;
 
 /// A row's values in the columns asked for. `None` is NULL.
@@ -70,6 +74,28 @@ pub async fn row_texts(client: &Client, table: &Table, key: &Row<'_>, columns: &
     let rows = rows.map_err(doing)?;
     let Some(row) = rows.first() else { return Ok(None) };
     read_texts(row, 0..columns.len()).map(Some).map_err(doing)
+}
+
+/// Reads `columns` of the rows that have these keys, in that order. Each comes with the index of its key. The session answers
+/// nothing else until the stream has ended.
+///
+/// # Errors
+/// [`Error::NoKeyIndex`], or what the server says.
+pub async fn rows_texts(
+    client: &Client,
+    table: &Table,
+    keys: &[Vec<Vec<u8>>],
+    columns: &[ColumnId],
+) -> Result<BoxStream<'static, Result<(usize, Texts)>>> {
+    let (shape, count, width) = (Shape::read(client, table).await?, keys.len(), columns.len());
+    let sql = render::statement(Op::Read, table, &[&table.key, columns].concat(), &shape) + " ORDER BY u.ord";
+    let array = |at| TextArray(keys.iter().map(|key| key.get(at).map(Vec::as_slice)).collect());
+    let arrays = (0..table.key.len()).map(|at| (array(at), Type::TEXT_ARRAY));
+    let doing = Error::doing("read the values of rows");
+    let rows = client.query_typed_raw(&sql, Vec::from_iter(arrays)).await;
+    let read = move |row: tokio_postgres::Row| Ok((place(row.try_get(0)?, count), read_texts(&row, 1..1 + width)?));
+    let rows = rows.map_err(doing)?;
+    Ok(rows.map(move |row| row.and_then(read).map_err(doing)).boxed())
 }
 
 /// Writes `columns` of the row whose key is in `key` unchanged, if the row exists. The server does not log an

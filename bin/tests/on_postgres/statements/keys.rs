@@ -103,3 +103,23 @@ async fn two_unique_values_that_are_handed_on_in_many_transactions_arrive() {
     cluster.resume_all().await;
     cluster.equal(&["t"]).await;
 }
+
+/// No `UPDATE` can give such a column a chosen value.
+#[tokio::test]
+async fn an_identity_column_outside_the_key_is_renumbered_on_all_nodes() {
+    for key in [", PRIMARY KEY (id)", ""] {
+        let columns = "id int, v int, turn int GENERATED ALWAYS AS IDENTITY, body text";
+        let cluster = filled(&format!(
+            "CREATE TABLE t ({columns}{key}); ALTER TABLE t ALTER body SET STORAGE EXTERNAL"
+        ))
+        .await;
+        for update in [
+            "UPDATE t SET body = repeat('x', 9000) WHERE id < 4",
+            "UPDATE t SET turn = DEFAULT WHERE id % 2 = 0",
+            "UPDATE t SET turn = DEFAULT, id = -id, v = 0 WHERE id < 10",
+        ] {
+            cluster.sql("n1", update).await;
+            cluster.equal(&["t"]).await;
+        }
+    }
+}

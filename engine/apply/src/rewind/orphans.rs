@@ -71,7 +71,7 @@ impl<'k> Suspects<'k> {
                 .await?;
             found.extend(present.into_iter().map(|(row, texts)| (texts, touched.by[&row])));
         }
-        for (row, by) in touched.keyless.iter().map(|(_, row, by)| (row.row(), *by)) {
+        for (row, by) in touched.keyless.values().map(|(row, _, by)| (row.row(), *by)) {
             let text = |id: &ColumnId| match row[usize::from(id.0)] {
                 Value::Text(text) => Some(text.to_vec()),
                 Value::Null | Value::Unchanged | Value::Binary(_) => None,

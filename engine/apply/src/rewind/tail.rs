@@ -1,41 +1,24 @@
-//! Reads this node's stream behind the end of its term, and asks a peer for what the stream lacks.
+//! Reads this node's stream behind the end of its term.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use synapse_engine_change::{Change, Part};
+use synapse_engine_change::{Block, Change, Part, Relation};
 use synapse_engine_context::damage::{self, RESYNC};
-use synapse_engine_context::error::{AskError, Error};
-use synapse_engine_context::messages::{Answer, Request, StandingRows};
+use synapse_engine_context::error::Error;
 use synapse_engine_context::shared::Shared;
-use synapse_engine_context::stream::{NodeKernel, lock};
-use synapse_engine_identity::{NodeId, VersionVector};
-use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_plan::Mapping;
-use synapse_engine_plan::undo::{Touched, Undo, Without};
+use synapse_engine_context::tables::TableCatalog;
+use synapse_engine_identity::TableId;
+use synapse_engine_journal::Reader;
+use synapse_engine_plan::{Mapping, Table};
 use synapse_engine_setup::{SCHEMA, is_protocol_table};
-use synapse_engine_statements::{Whole, writable};
 use synapse_wal_types::{Lsn, Xid};
 
-use crate::batch::Failure;
-use crate::columns::{key_texts, shape};
 use crate::feed::Next;
 
-/// About what a row takes in memory besides its values, for each column.
+/// About what a row takes in memory during an undo besides its values, and each of its columns.
+const ROW_BYTES: u64 = 512;
 const COLUMN_BYTES: u64 = 128;
-/// Keys in one request.
-const KEYS_MAX: usize = 200;
-
-/// The void commits of a term, and how to take them back.
-#[derive(Default)]
-pub(super) struct Tail {
-    /// Of a large one only the first part.
-    pub(super) void: Vec<Next>,
-    pub(super) undo: Undo,
-    /// Changes that stand, and came after a void commit. They may rest on its rows.
-    pub(super) later: usize,
-    bytes: u64,
-}
 
 pub(super) fn impossible(why: &str) -> Error {
     Error::Refused(format!("{why}; hint: resync this node: {RESYNC}"))
@@ -57,152 +40,142 @@ pub(super) async fn void_ids(shared: &Shared, epoch: u64, end: Lsn) -> Result<BT
     Ok(ids)
 }
 
-impl Tail {
-    /// A void carrier of one of the transactions in `carried` needs no undo: that transaction is rolled back.
-    pub(super) async fn read(
-        shared: &Shared,
-        kernel: &Mutex<NodeKernel>,
-        (epoch, end): (u64, Lsn),
-        carried: &BTreeSet<Xid>,
-    ) -> Result<Tail, Failure> {
-        let (log, mut tail) = (shared.logs.own()?, Tail::default());
-        let mut reader = log.read_after(end.max(log.begin())).map_err(Error::from)?;
-        while let Some(block) = damage::next_block(shared, &mut reader).await? {
-            let mut block = shared.decode(&block)?;
-            for txn in &mut block.transactions {
-                if txn.term == Some(epoch) && carried.contains(&txn.xid) {
-                    txn.changes.end = txn.changes.start;
-                }
-            }
-            let block = Arc::new(block);
-            let is_void = |at: &usize| block.transactions[*at].term == Some(epoch);
-            let behind = (0..block.transactions.len()).filter(|at| block.transactions[*at].lsn > end);
-            if behind
-                .clone()
-                .any(|at| is_void(&at) && !block.transactions[at].changes.is_empty())
-            {
-                tail.spend(
-                    shared,
-                    block.changes.bytes() as u64 + COLUMN_BYTES * block.changes.parts().2.len() as u64,
-                )?;
-            }
-            for at in behind {
-                tail.take(
-                    shared,
-                    kernel,
-                    Next {
-                        block: Arc::clone(&block),
-                        at,
-                    },
-                    is_void(&at),
-                )?;
-            }
-            tokio::task::consume_budget().await;
-        }
-        Ok(tail)
+/// The transactions behind the end of a term, part by part.
+pub(super) struct Tail<'a> {
+    shared: &'a Shared,
+    epoch: u64,
+    end: Lsn,
+    /// A void carrier of one of these needs no undo: that transaction is rolled back.
+    carried: BTreeSet<Xid>,
+    reader: Reader,
+    current: Option<Next>,
+}
+
+impl<'a> Tail<'a> {
+    pub(super) fn new(shared: &'a Shared, epoch: u64, end: Lsn, carried: BTreeSet<Xid>) -> Result<Self, Error> {
+        let log = shared.logs.own()?;
+        Ok(Tail {
+            reader: log.read_after(end.max(log.begin()))?,
+            current: None,
+            shared,
+            epoch,
+            end,
+            carried,
+        })
     }
 
-    fn spend(&mut self, shared: &Shared, bytes: u64) -> Result<(), Error> {
-        self.bytes += bytes;
-        if self.bytes > shared.config.replication.memory_limit.0 / 2 {
-            return Err(Error::Refused(format!(
-                "their rows need more than half of [replication] memory-limit; hint: raise it, or resync this node: {RESYNC}"
-            )));
+    /// The next one, and whether it is void.
+    pub(super) async fn next(&mut self) -> Result<Option<(Next, bool)>, Error> {
+        loop {
+            match &mut self.current {
+                Some(next) if next.at + 1 < next.block.transactions.len() => next.at += 1,
+                Some(_) | None => self.current = self.read().await?.map(|block| Next { block, at: 0 }),
+            }
+            let Some(next) = &self.current else { return Ok(None) };
+            let txn = &next.block.transactions[next.at];
+            if txn.lsn > self.end {
+                return Ok(Some((next.clone(), txn.term == Some(self.epoch))));
+            }
         }
-        Ok(())
     }
 
-    fn take(&mut self, shared: &Shared, kernel: &Mutex<NodeKernel>, next: Next, is_void: bool) -> Result<(), Failure> {
-        let directory = shared.directory();
-        if !is_void && !self.void.is_empty() {
-            self.later += next.changes();
-        }
-        for change in next.block.changes_of(next.at) {
-            let relation = change.relation();
-            let is_ours = relation.schema == SCHEMA && !is_protocol_table(&relation.name);
-            if is_void && (is_ours || matches!(change, Change::Truncate { .. })) {
-                return Err(impossible(&format!(
-                    "one of them has changed or truncated {}.{}",
-                    relation.schema, relation.name
-                ))
-                .into());
+    async fn read(&mut self) -> Result<Option<Arc<Block>>, Error> {
+        tokio::task::yield_now().await;
+        let Some(block) = damage::next_block(self.shared, &mut self.reader).await? else {
+            return Ok(None);
+        };
+        let mut block = self.shared.decode(&block)?;
+        for txn in &mut block.transactions {
+            if txn.term == Some(self.epoch) && self.carried.contains(&txn.xid) {
+                txn.changes.end = txn.changes.start;
             }
-            let table = directory.get(&relation.schema, &relation.name);
-            let Some(table) = table.filter(|table| is_void || self.undo.0.contains_key(&table.id)) else {
-                continue;
+        }
+        Ok(Some(Arc::new(block)))
+    }
+}
+
+/// Finds the tables of changes. Most changes have the table of the one before.
+pub(super) struct Mappings {
+    directory: Arc<TableCatalog>,
+    last: Option<(Arc<Relation>, Mapping)>,
+}
+
+impl Mappings {
+    pub(super) fn new(shared: &Shared) -> Self {
+        Mappings {
+            directory: shared.directory(),
+            last: None,
+        }
+    }
+
+    /// `None` if the table is gone, or is not `wanted`.
+    pub(super) fn of(
+        &mut self,
+        change: &Change<'_>,
+        wanted: impl Fn(TableId) -> bool,
+    ) -> Result<Option<&Mapping>, Error> {
+        let relation = change.relation();
+        if self.last.as_ref().is_none_or(|(last, _)| !Arc::ptr_eq(last, relation)) {
+            let table = self.directory.get(&relation.schema, &relation.name);
+            let Some(table) = table.filter(|table| wanted(table.id)) else {
+                return Ok(None);
             };
             let mapping = Mapping::of_applied(relation, table).map_err(|error| impossible(&error.to_string()))?;
-            if is_void {
-                let stamp = next.stamp();
-                self.undo.void(&mapping, &change, (stamp.txn, stamp.hlc));
-            } else {
-                let rules = Arc::clone(lock(kernel).policies().at(table.id, next.stamp().epoch));
-                self.undo.standing(&mapping, &change, &rules)?;
-            }
+            self.last = Some((Arc::clone(relation), mapping));
         }
-        if is_void && matches!(next.part(), Part::Whole | Part::Middle(0)) {
-            self.void.push(next);
-        }
-        Ok(())
+        let mapping = self.last.as_ref().map(|(_, mapping)| mapping);
+        Ok(mapping.filter(|it| wanted(it.table().id)))
     }
+}
 
-    /// Fetches the unknown rows from a peer that has applied all that this node has. They may hold later writes too. Applying
-    /// those again does no harm: a table with counters, or without a key, has old rows in the stream. A row whose key has changed
-    /// since is absent, and the key change fetches it.
-    pub(super) async fn complete(&mut self, shared: &Arc<Shared>, applied: &VersionVector) -> Result<(), Error> {
-        let (mut undo, mut why) = (std::mem::take(&mut self.undo), Vec::new());
-        for peer in shared.nodes().into_iter().filter(|node| *node != shared.me.node) {
-            let fetched = async {
-                for touched in undo.0.values_mut() {
-                    self.fetch(shared, peer, touched, applied).await?;
+/// What an undo has to know before it begins.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The first void commit and the last.
+    pub(super) span: Option<(Lsn, Lsn)>,
+    pub(super) commits: usize,
+    /// Those that they have changed.
+    pub(super) tables: BTreeMap<TableId, Arc<Table>>,
+    /// About the memory that the undo would take in one piece.
+    pub(super) bytes: u64,
+}
+
+impl Survey {
+    /// Fails if a commit cannot be undone.
+    pub(super) async fn of(mut tail: Tail<'_>) -> Result<Survey, Error> {
+        let (mut survey, mut mappings) = (Survey::default(), Mappings::new(tail.shared));
+        while let Some((next, is_void)) = tail.next().await? {
+            if is_void && matches!(next.part(), Part::Whole | Part::Middle(0)) {
+                let lsn = next.stamp().txn.lsn;
+                survey.span.get_or_insert((lsn, lsn)).1 = lsn;
+                survey.commits += 1;
+            }
+            let before = survey.bytes;
+            for change in next.block.changes_of(next.at) {
+                if is_void {
+                    require_undoable(&change)?;
                 }
-                Ok::<_, Error>(())
-            };
-            let Err(error) = fetched.await else {
-                self.undo = undo;
-                return Ok(());
-            };
-            why.push(error.to_string());
+                if let Some(mapping) = mappings.of(&change, |table| is_void || survey.tables.contains_key(&table))? {
+                    let table = mapping.table();
+                    survey.tables.entry(table.id).or_insert_with(|| Arc::clone(table));
+                    survey.bytes += ROW_BYTES + COLUMN_BYTES * table.columns.len() as u64;
+                }
+            }
+            if survey.bytes > before {
+                // The values, which a statement holds once more. The transactions of a block are taken to be alike.
+                survey.bytes += 2 * (next.block.changes.bytes() / next.block.transactions.len()) as u64;
+            }
         }
-        Err(Error::TryAgain(format!("no node gives their rows: {}", why.join("; "))))
+        Ok(survey)
     }
+}
 
-    async fn fetch(
-        &mut self,
-        shared: &Arc<Shared>,
-        peer: NodeId,
-        touched: &mut Touched,
-        applied: &VersionVector,
-    ) -> Result<(), Error> {
-        let table = &touched.table;
-        let columns = writable(table);
-        let mut unknown: Vec<_> = touched
-            .rows
-            .values_mut()
-            .filter(|(_, row)| matches!(row, Without::Unknown))
-            .collect();
-        for rows in unknown.chunks_mut(KEYS_MAX) {
-            let wanted = StandingRows {
-                table: shape(table, &columns),
-                keys: rows.iter().map(|(key, _)| key_texts(table, &key.row())).collect(),
-                applied: applied.clone(),
-            };
-            let (mut asked, mut found) = (ask(shared, peer, Request::StandingRows(wanted)).await?, Vec::new());
-            while let Some(Answer::RowTexts(row)) = asked.next().await? {
-                self.spend(
-                    shared,
-                    row.iter().flatten().flatten().map(|text| text.len() as u64).sum(),
-                )?;
-                found.push(row.map(|texts| Whole::of(table.columns.len(), columns.iter().copied().zip(texts))));
-            }
-            // The peer vouches for the rows only by ending without an error.
-            if found.len() != rows.len() {
-                return Err(AskError::unexpected_answer(peer).into());
-            }
-            for ((_, without), row) in rows.iter_mut().zip(found) {
-                *without = row.map_or(Without::Absent, Without::Known);
-            }
-        }
-        Ok(())
+fn require_undoable(change: &Change<'_>) -> Result<(), Error> {
+    let Relation { schema, name, .. } = &**change.relation();
+    if schema == SCHEMA && !is_protocol_table(name) || matches!(change, Change::Truncate { .. }) {
+        return Err(impossible(&format!(
+            "one of them has changed or truncated {schema}.{name}"
+        )));
     }
+    Ok(())
 }

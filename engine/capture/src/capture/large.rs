@@ -37,6 +37,7 @@ impl Capture {
             if writes {
                 parts.push(&chunk, 0..chunk.len(), &mut blocks)?;
             }
+            drop(chunk);
             self.append(blocks)?;
         }
         if any && writes {

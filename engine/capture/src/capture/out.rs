@@ -91,7 +91,7 @@ impl Capture {
     pub(super) fn append(&self, blocks: impl IntoIterator<Item = Block>) -> Result<(), Error> {
         let log = self.shared.logs.own()?;
         for block in blocks {
-            let block = encode_block(&block)?;
+            let block = encode_block(block)?;
             self.shared.logs.journal.space().take(block.bytes().len() as u64)?;
             log.append(&block)?;
         }

@@ -70,7 +70,7 @@ impl Streams {
         if stream.spool.is_none() {
             stream.spool = Some(self.shared.logs.journal.spool(xid, next_attempt())?);
         }
-        stream.append(&std::mem::take(changes))
+        stream.append(std::mem::take(changes))
     }
 
     pub(super) fn spill_if_large(&mut self, xid: u32) -> Result<(), Error> {
@@ -104,7 +104,7 @@ fn next_attempt() -> u32 {
 }
 
 impl Stream {
-    pub(super) fn append(&mut self, changes: &ChangeSet) -> Result<(), Error> {
+    pub(super) fn append(&mut self, changes: ChangeSet) -> Result<(), Error> {
         let spool = self
             .spool
             .as_mut()

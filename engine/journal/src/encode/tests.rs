@@ -79,7 +79,7 @@ fn the_archive_of_version_1_does_not_change() {
     let written = EncodedBlock::from_bytes(Bytes::from_static(GOLDEN)).unwrap();
     assert_eq!(
         payload(&written).as_slice(),
-        payload(&encode_block(&golden()).unwrap()).as_slice()
+        payload(&encode_block(golden()).unwrap()).as_slice()
     );
 }
 

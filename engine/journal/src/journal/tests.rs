@@ -25,7 +25,7 @@ fn logs_are_found_again_and_the_spool_is_emptied() {
     journal.log(origin("n1")).unwrap().append(&encoded(&[5])).unwrap();
     journal.log(origin("under_score")).unwrap();
     let mut spool = journal.spool(7, 1).unwrap();
-    spool.append(&rows(1, 3)).unwrap();
+    spool.append(rows(1, 3)).unwrap();
     // As in a crash.
     std::mem::forget(spool);
     drop(journal);

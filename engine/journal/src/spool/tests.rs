@@ -31,7 +31,7 @@ fn what_was_rolled_back_is_left_out() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::create(dir.path(), 7, 1).unwrap();
     for xids in [&[7, 8, 7][..], &[8, 8], &[7, 9]] {
-        spool.append(&chunk(xids)).unwrap();
+        spool.append(chunk(xids)).unwrap();
     }
     assert_eq!(replay(&spool, &[]), [chunk(&[7, 8, 7]), chunk(&[8, 8]), chunk(&[7, 9])]);
     assert_eq!(replay(&spool, &[8]), [chunk(&[7, 7]), chunk(&[7, 9])]);
@@ -49,12 +49,12 @@ fn a_full_disk_leaves_the_spool_as_it_was() {
         let disk = Arc::new(TinyDisk::default());
         let mut spool = Spool::create_on(dir.path(), 7, 1, Arc::clone(&disk) as Arc<dyn Disk>).unwrap();
         disk.room.store(10_000, Ordering::SeqCst);
-        spool.append(&rows(1, 2)).unwrap();
+        spool.append(rows(1, 2)).unwrap();
         disk.room.store(room, Ordering::SeqCst);
-        assert_eq!(spool.append(&rows(2, 20)).unwrap_err().class(), ErrorClass::Transient);
+        assert_eq!(spool.append(rows(2, 20)).unwrap_err().class(), ErrorClass::Transient);
         assert_eq!(replay(&spool, &[]), [rows(1, 2)]);
         disk.room.store(10_000, Ordering::SeqCst);
-        spool.append(&rows(3, 1)).unwrap();
+        spool.append(rows(3, 1)).unwrap();
         assert_eq!(replay(&spool, &[]), [rows(1, 2), rows(3, 1)]);
     }
 }
@@ -65,7 +65,7 @@ proptest! {
         let dir = tempfile::tempdir().unwrap();
         let mut spool = Spool::create(dir.path(), 7, 1).unwrap();
         for seed in 0..4 {
-            spool.append(&rows(seed, 10)).unwrap();
+            spool.append(rows(seed, 10)).unwrap();
         }
         let path = dir.path().join("7-1.spool");
         let mut bytes = std::fs::read(&path).unwrap();

@@ -77,7 +77,7 @@ pub(crate) fn block(lsns: &[u64]) -> Block {
 }
 
 pub(crate) fn encoded(lsns: &[u64]) -> EncodedBlock {
-    encode_block(&block(lsns)).unwrap()
+    encode_block(block(lsns)).unwrap()
 }
 
 /// A transaction at `lsn` in `count` parts.

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use rkyv::with::AsVec;
 use rkyv::{Archive, Serialize};
 use synapse_engine_change::{ChangeSet, FlatChange, FlatValue, Identity, OpCode, ValueTag};
 
@@ -9,14 +10,15 @@ use crate::header::malformed;
 /// A set of changes, stored by columns. It holds the lengths of values instead of their ends, because small repeating
 /// numbers compress well. The first value of a change follows from the operations and relations before it.
 #[derive(Archive, Serialize)]
-pub(crate) struct Changes {
+pub(crate) struct Changes<'a> {
     relations: Vec<Relation>,
     ops: Vec<u8>,
     relation_of: Vec<u32>,
     xids: Vec<u32>,
     tags: Vec<u8>,
     lengths: Vec<u32>,
-    arena: Vec<u8>,
+    #[rkyv(with = AsVec)]
+    arena: &'a [u8],
 }
 
 #[derive(Archive, Serialize)]
@@ -34,9 +36,9 @@ struct Column {
     key: bool,
 }
 
-impl Changes {
+impl<'a> Changes<'a> {
     /// Flattens `set`.
-    pub(crate) fn of(set: &ChangeSet) -> Self {
+    pub(crate) fn of(set: &'a ChangeSet) -> Self {
         let (relations, changes, values, arena) = set.parts();
         let mut before = 0;
         let lengths = values
@@ -50,12 +52,12 @@ impl Changes {
             xids: changes.iter().map(|change| change.xid).collect(),
             tags: values.iter().map(|value| value.tag as u8).collect(),
             lengths,
-            arena: arena.to_vec(),
+            arena,
         }
     }
 }
 
-impl ArchivedChanges {
+impl ArchivedChanges<'_> {
     /// Restores the set.
     pub(crate) fn to_set(&self) -> Result<ChangeSet> {
         let relations = self.relations.iter().map(restore).collect::<Result<Vec<_>>>()?;

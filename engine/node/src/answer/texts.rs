@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use synapse_engine_apply::batch;
 use synapse_engine_change::Value;
 use synapse_engine_context::error::Error;
@@ -16,7 +17,7 @@ use synapse_engine_context::tables::{TableCatalog, fitting};
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, VersionVector};
 use synapse_engine_plan::{Removal, Row, Table, row_with_key};
 use synapse_engine_statements::{
-    Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names,
+    Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, rows_texts, see_names,
 };
 use tokio::sync::mpsc;
 use tokio_postgres::Client;
@@ -48,31 +49,42 @@ pub(super) async fn standing(
     }
     let directory = tables_with(shared, shape).await?;
     let (table, columns) = columns_of(&directory, shape)?;
-    let client = sql::connect(shared, "values").await?;
-    see_names(&client, table, Until::Disconnect).await?;
-    let (mut rows, mut found) = (Vec::new(), Vec::new());
-    for key in &wanted.keys {
-        let key = with_key(table, key);
-        let key = key.row();
-        rows.push(row_with_key(table, |column| key[usize::from(column.0)]));
-        found.push(own_or_displaced(&client, table, &key, &columns).await?);
-        let bytes = found.iter().flatten().flatten().flatten().map(Vec::len);
-        if bytes.sum::<usize>() > HELD_BYTES_MAX {
-            send_standing(
-                shared,
-                &client,
-                (&rows, &wanted.applied),
-                std::mem::take(&mut found),
-                parts,
-            )
-            .await?;
-            rows.clear();
+    let (client, reader) = (
+        sql::connect(shared, "values").await?,
+        sql::connect(shared, "values").await?,
+    );
+    for session in [&client, &reader] {
+        see_names(session, table, Until::Disconnect).await?;
+    }
+    let mut existing = rows_texts(&reader, table, &wanted.keys, &columns).await?;
+    let (mut next, mut held, mut bytes) = (existing.try_next().await?, Vec::new(), 0);
+    for (at, key) in wanted.keys.iter().enumerate() {
+        let texts = next.take_if(|(of, _)| *of == at).map(|(_, texts)| texts);
+        if texts.is_some() {
+            next = existing.try_next().await?;
+        }
+        bytes += texts.iter().flatten().map(held_bytes).sum::<usize>();
+        held.push((row_of(table, &with_key(table, key).row()), texts));
+        if bytes > HELD_BYTES_MAX || at + 1 == wanted.keys.len() {
+            let mut rows = std::mem::take(&mut held);
+            let absent = Vec::from_iter(rows.iter().filter(|(_, it)| it.is_none()).map(|(row, _)| row.key));
+            let mut displaced = displaced_texts(&client, table, &absent, &columns).await?;
+            for (row, texts) in &mut rows {
+                *texts = texts.take().or_else(|| displaced.remove(&row.key));
+            }
+            send_standing(shared, &client, rows, &wanted.applied, parts).await?;
+            bytes = 0;
         }
     }
-    if !found.is_empty() {
-        send_standing(shared, &client, (&rows, &wanted.applied), found, parts).await?;
-    }
     shared.require_standing(&before.voided).await
+}
+
+fn held_bytes(text: &Option<Vec<u8>>) -> usize {
+    size_of_val(text) + text.as_ref().map_or(0, Vec::len)
+}
+
+fn row_of(table: &Table, key: &Row<'_>) -> RowId {
+    row_with_key(table, |column| key[usize::from(column.0)])
 }
 
 /// The tables, which were read again unless one has this shape.
@@ -115,15 +127,16 @@ pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc
 async fn send_standing(
     shared: &Shared,
     client: &Client,
-    (rows, position): (&[RowId], &VersionVector),
-    found: Vec<Option<Texts>>,
+    found: Vec<(RowId, Option<Texts>)>,
+    position: &VersionVector,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<(), Error> {
     let kernel = all_captured(shared, client).await?;
     let seen = &lock(&kernel).seen_at(position);
-    let gone = taken_away(shared, &kernel, rows, seen, Removal::KeyChange).await?;
-    for (row, texts) in rows.iter().zip(found) {
-        let texts = texts.filter(|_| !gone.contains(row) && !lock(&kernel).is_ahead_among_rivals(*row, seen));
+    let rows = Vec::from_iter(found.iter().filter(|(_, texts)| texts.is_some()).map(|(row, _)| *row));
+    let gone = taken_away(shared, &kernel, &rows, seen, Removal::KeyChange).await?;
+    for (row, texts) in found {
+        let texts = texts.filter(|_| !gone.contains(&row) && !lock(&kernel).is_ahead_among_rivals(row, seen));
         parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
     }
     Ok(())
@@ -192,10 +205,11 @@ pub(super) async fn own_or_displaced(
     key: &Row<'_>,
     columns: &[ColumnId],
 ) -> Result<Option<Texts>, Error> {
-    Ok(match row_texts(client, table, key, columns).await? {
-        Some(texts) => Some(texts),
-        None => displaced_texts(client, table, key, columns).await?,
-    })
+    if let Some(texts) = row_texts(client, table, key, columns).await? {
+        return Ok(Some(texts));
+    }
+    let displaced = displaced_texts(client, table, &[row_of(table, key).key], columns).await?;
+    Ok(displaced.into_values().next())
 }
 
 /// The peer asks because of an update that capture has read here. Until that is visible, the key has no row or another one.

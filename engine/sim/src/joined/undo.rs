@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use synapse_engine_cluster::terms::{OwnTerm, UndoStep};
 use synapse_engine_identity::{CellName, ColumnId, Hlc, TxnId, VersionVector};
-use synapse_engine_plan::undo::{Touched, Undo, Without};
-use synapse_engine_plan::{Batch, Removal, Whole};
+use synapse_engine_plan::undo::{Slice, Touched, Undo, Without};
+use synapse_engine_plan::{Batch, KeylessStep, Removal, Step, Whole};
 use synapse_engine_replication::{Marker, MarkerKind};
 use synapse_wal_types::{Lsn, Xid};
 
@@ -64,7 +64,7 @@ async fn end_term(cluster: &Cluster, node: usize, epoch: u64, end: Lsn) -> Optio
     };
     if !cluster.world().nodes[node].server.has_undone(first.lsn) {
         let session = cluster.world().nodes[node].daemon.as_ref()?.apply;
-        let undone = take_back(cluster, (node, session), (epoch, end), (first.lsn, last.lsn), &undo).await;
+        let undone = take_back(cluster, (node, session), (epoch, end), (first.lsn, last.lsn), &undo[0]).await;
         if undone.is_none() {
             cluster.execute(node, session, Statement::Rollback).await.ok();
         }
@@ -89,14 +89,19 @@ async fn take_back(
     seen: &Undo,
 ) -> Option<()> {
     let opening = cluster.world().opening(node, void)?;
-    let locks = seen.0.keys().map(|id| Statement::LockTable { table: table_of(*id) });
+    let locks = seen
+        .tables
+        .keys()
+        .map(|id| Statement::LockTable { table: table_of(*id) });
     for statement in opening.into_iter().chain(locks) {
         cluster.execute(node, session, statement).await.ok()?;
     }
     // Others may have written these rows until now.
     journalled(cluster, node).await?;
     let (_, mut undo) = cluster.world().tail(node, epoch, end);
-    complete(cluster, node, &mut undo).await?;
+    for slice in &mut undo {
+        complete(cluster, node, slice).await?;
+    }
     let guard = Guard {
         ours: Vec::new(),
         horizon: Some(Xid(u32::MAX)),
@@ -109,14 +114,26 @@ async fn take_back(
             .flat_map(|step| pieces(&batch, step, &guard, |_| unreachable!("no undo truncates")));
         steps.map(|piece| piece.statement).collect()
     };
-    let writes = undo.0.values().flat_map(|touched| [touched.clear(), touched.restore()]);
+    let touched = || undo.iter().flat_map(|slice| slice.tables.values());
+    let restores = touched().flat_map(|it| [it.restore(), it.put_back(&Vec::from_iter(it.went()))]);
+    let writes = Vec::from_iter(touched().map(clear).chain(restores));
     for statement in writes
+        .into_iter()
         .flat_map(statements)
         .chain([Statement::Commit(Durability::Asynchronous)])
     {
         cluster.execute(node, session, statement).await.ok()?;
     }
     Some(())
+}
+
+fn clear(touched: &Touched) -> Batch<'_> {
+    let mut batch = touched.clear();
+    batch.steps.extend(touched.came().map(|row| Step::Keyless {
+        table: std::sync::Arc::clone(&touched.table),
+        step: KeylessStep::Delete { old: row.row() },
+    }));
+    batch
 }
 
 /// Fetches the unknown rows from a peer that has applied all that this node has.
@@ -131,7 +148,7 @@ async fn complete(cluster: &Cluster, node: usize, undo: &mut Undo) -> Option<()>
         (n.daemon.as_ref()?.kernel.position_for_undo(), peers)
     };
     'peers: for peer in peers {
-        for touched in undo.0.values_mut() {
+        for touched in undo.tables.values_mut() {
             if fetch(cluster, (node, peer), touched, &applied).await.is_none() {
                 continue 'peers;
             }
@@ -237,10 +254,14 @@ impl World {
         .filter(|(_, step)| *step != UndoStep::Wait)
     }
 
-    /// The void commits of a term, and how to undo them.
-    fn tail(&mut self, node: usize, epoch: u64, end: Lsn) -> (Vec<TxnId>, Undo) {
-        let n = &mut self.nodes[node];
-        let (origin, mut void, mut undo) = (n.origin, Vec::new(), Undo::default());
+    /// The void commits of a term, and how to undo them, in one to three slices.
+    fn tail(&mut self, node: usize, epoch: u64, end: Lsn) -> (Vec<TxnId>, Vec<Undo>) {
+        let (n, count) = (
+            &mut self.nodes[node],
+            [1, 2, 3][usize::from(end.0.to_le_bytes()[0]) % 3],
+        );
+        let mut undo = Vec::from_iter((0..count).map(|index| Undo::new(Slice { index, count })));
+        let (origin, mut void) = (n.origin, Vec::new());
         n.daemon
             .iter_mut()
             .for_each(|daemon| daemon.migrated = n.server.migrated);
@@ -248,15 +269,17 @@ impl World {
         for block in self.journalled(node, &after, &all) {
             let is_void = block.transactions[0].term == Some(epoch);
             void.extend(is_void.then(|| block.stamp(0).txn));
-            self.visit(node, &block, |it| match &self.nodes[node].daemon {
-                _ if is_void => undo.void(it.mapping, it.change, (it.stamp.txn, it.stamp.hlc)),
-                Some(daemon) if !it.is_resent => {
-                    let rules = daemon.kernel.policies().at(it.mapping.table().id, it.stamp.epoch);
-                    undo.standing(it.mapping, it.change, rules)
-                        .expect("counters are numbers");
-                }
-                Some(_) | None => {}
-            });
+            for undo in &mut undo {
+                self.visit(node, &block, |it| match &self.nodes[node].daemon {
+                    _ if is_void => undo.void(it.mapping, it.change, (it.stamp.txn, it.stamp.hlc)),
+                    Some(daemon) if !it.is_resent => {
+                        let rules = daemon.kernel.policies().at(it.mapping.table().id, it.stamp.epoch);
+                        undo.standing(it.mapping, it.change, rules)
+                            .expect("counters are numbers");
+                    }
+                    Some(_) | None => {}
+                });
+            }
         }
         (void, undo)
     }

@@ -54,10 +54,18 @@ pub(crate) fn delete_others(table: &Table, shape: &Shape) -> String {
 
 /// Reads a table's own rows in COPY's text format.
 pub(crate) fn copy_out(table: &Table, columns: &[ColumnId]) -> String {
-    format!("COPY {} ({}) TO STDOUT", relation(table), list(table, columns))
+    format!("COPY {} TO STDOUT", copied(table, columns))
 }
 
 /// Writes rows in COPY's text format.
 pub(crate) fn copy_in(table: &Table, columns: &[ColumnId]) -> String {
-    format!("COPY {} ({}) FROM STDIN", relation(table), list(table, columns))
+    format!("COPY {} FROM STDIN", copied(table, columns))
+}
+
+/// A list of columns cannot be empty.
+fn copied(table: &Table, columns: &[ColumnId]) -> String {
+    match columns {
+        [] => relation(table),
+        _ => format!("{} ({})", relation(table), list(table, columns)),
+    }
 }

@@ -15,6 +15,9 @@ const LOGIN_MESSAGE_BYTES_MAX: usize = 30_000;
 /// this beyond what has arrived, so that an announced length alone claims no memory.
 const READ_BYTES: usize = 128 * 1024;
 
+/// A longer message keeps the buffer for itself, so that its memory is freed with it.
+const SHARED_BYTES_MAX: usize = 4 << 20;
+
 /// The type byte and the length, which counts itself.
 const HEADER_BYTES: usize = 5;
 
@@ -112,6 +115,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .split_to(HEADER_BYTES + body_bytes)
             .freeze()
             .slice(HEADER_BYTES..);
+        if body_bytes > SHARED_BYTES_MAX {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
         Ok(Some(Frame { tag, body }))
     }
 }
