@@ -29,6 +29,17 @@ impl Cluster {
         self.sandbox_mut().start(node, what, &silent).await
     }
 
+    /// The most resident memory that a daemon has had, in bytes, as if it had the packaged program's 24 MB of code.
+    pub(crate) fn peak_memory(&self, node: &str) -> u64 {
+        let pid = self.node(node).engine_pid.expect("the daemon runs");
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        let read = |name| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+        };
+        read("VmHWM:") - (read("RssFile:") + read("RssShmem:")).saturating_sub(24 << 20)
+    }
+
     /// Changes a node's configuration file and restarts its daemon. Panics if `change` changes nothing.
     pub(crate) async fn reconfigure(&mut self, node: &str, change: impl FnOnce(&str) -> String) {
         let path = self.node(node).config.clone();

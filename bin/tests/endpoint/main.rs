@@ -13,6 +13,7 @@ mod crowded;
 mod dumps;
 mod hba;
 mod key_changes;
+mod load;
 mod login;
 mod majors;
 mod moves;

@@ -113,7 +113,7 @@ pub(crate) fn signal(pid: i64, signal: Signal) {
 }
 
 impl Cluster {
-    async fn processes(&self, node: &str, what: What) -> Vec<i64> {
+    pub(crate) async fn processes(&self, node: &str, what: What) -> Vec<i64> {
         let children = self
             .value(
                 node,
@@ -228,6 +228,11 @@ async fn a_lost_writer_loses_nothing_doubles_nothing_and_fails_no_client() {
     let (load, mut times) = (Load::default(), Vec::new());
     for fault in FAULTS.into_iter().cycle().take(rounds) {
         cluster.settle().await;
+        // The figure is that of a single failure. Those that follow each other back off.
+        for node in cluster.names().iter().filter(|_| rounds > FAULTS.len()) {
+            let is_calm = async || cluster.status(node).await["writer"]["failover_after_seconds"] == 1.0;
+            cluster.until("calm", async || is_calm().await.then_some(())).await;
+        }
         let took = round(&mut cluster, &network, &load, port, fault).await;
         cluster.until_ready().await;
         cluster.equal(&["ledger", "accounts", "plain"]).await;

@@ -71,6 +71,8 @@ pub trait Network {
     fn joining(&self) -> usize;
     /// How many of them are drained.
     fn drained(&self) -> usize;
+    /// Whether the link to a member is up. A node is linked to itself.
+    fn is_linked(&self, to: Origin) -> bool;
     /// Has [`witness::answer`](crate::witness::answer) run on a member, perhaps this one.
     fn send(&self, to: Origin, request: &Request, limit: Duration) -> impl Future<Output = Result<Answer, Error>>;
     /// This node's copy of the metadata log, once it is open.
@@ -122,7 +124,7 @@ pub trait Server {
 
     /// Whether this node can write.
     fn fitness(&self) -> Fitness;
-    /// Whether the server has missed a few pings. It may be frozen.
+    /// Whether the server has given no sign of life for a while. It may be frozen.
     fn is_silent(&self) -> bool;
     /// Why it has failed for a while to apply a transaction or a setting. It is a successor only if no other node can be.
     fn lag(&self) -> Option<String>;

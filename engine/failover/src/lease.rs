@@ -11,10 +11,14 @@ use crate::inherit::inherit;
 use crate::messages::Call;
 use crate::time::{POLL_INTERVAL, after, between, first, timeout};
 use crate::witness::{self, misses_writer};
-use crate::{Candidate, DISK_TIMEOUT, Error, Fence, Fitness, GIVE_UP, Host, Reply, Request};
+use crate::{Candidate, DISK_TIMEOUT, Error, Fence, Fitness, GIVE_UP, Host, Reply, Request, patience};
 
 /// Runs for ever on each node that may write.
 pub async fn follow(host: &impl Host) {
+    first(patience::watch(host), take_turns(host)).await;
+}
+
+async fn take_turns(host: &impl Host) {
     let (mut heard, mut resigned) = (host.now(), 0);
     loop {
         let changed = host.until_agreed();
@@ -136,13 +140,14 @@ async fn hold(host: &impl Host, epoch: u64) {
 /// Returns why it has ended.
 async fn renew<H: Host>(host: &H, epoch: u64, fence: &H::Fence) -> String {
     let (valid, tick, mut renewed) = (host.settings().failover_after, host.settings().tick(), host.now());
-    let mut is_late = false;
+    let (mut tried, mut is_late) = (renewed, false);
     loop {
         let (asked, needed) = (host.now(), half(host.members().count()));
         if let Fitness::Unable(why) = host.fitness() {
             return why;
         }
-        if host.memory().lock().epoch() > epoch || between(renewed, asked) > valid * GIVE_UP {
+        // Its own pause is no refusal, so it has asked at least once since.
+        if host.memory().lock().epoch() > epoch || between(renewed, tried) > valid * GIVE_UP {
             return "it could not renew the lease".to_owned();
         }
         // Each peer has to hear it, also where this node alone would be enough.
@@ -150,6 +155,7 @@ async fn renew<H: Host>(host: &H, epoch: u64, fence: &H::Fence) -> String {
         let limit = if needed > 1 { valid / 2 } else { tick };
         let call = Call(Request::Renew { epoch, valid }, limit, Reply::done);
         let is_silent = host.is_silent();
+        tried = asked;
         if !is_silent && call.to_all(host, enough).await.len() >= needed {
             fence.hold_until(after(asked, valid * 2 / 3));
             (renewed, is_late) = (asked, false);

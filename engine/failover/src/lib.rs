@@ -17,6 +17,7 @@
 //! *The laws.* Those of [`succession`](synapse_engine_cluster::succession) and [`terms`](synapse_engine_cluster::terms), and:
 //!
 //! - **Writes resume.** When a majority runs and is linked, a node writes without an operator.
+//! - **Load causes no failover.** A writer that is slow keeps its lease, and failovers that follow each other back off.
 //! - **No read is stale.** Only a writer whose lease is running tells readers how far they must have applied.
 //! - **No read is void.** A node ends its readers' sessions before a void commit can become visible.
 //! - **Ids only grow.** See [`sequences`].
@@ -33,6 +34,7 @@ mod inherit;
 pub mod lease;
 mod memory;
 mod messages;
+mod patience;
 pub mod quorum;
 pub mod sequences;
 mod time;

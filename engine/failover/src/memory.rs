@@ -7,6 +7,7 @@ use synapse_engine_cluster::succession::Witness;
 use synapse_engine_identity::VersionVector;
 use synapse_engine_replication::Monotonic;
 
+use crate::patience::Patience;
 use crate::quorum::Count;
 use crate::time::after;
 use crate::{Error, Fence};
@@ -23,6 +24,7 @@ pub struct Memory<F> {
 #[derive(Debug)]
 pub struct Remembered<F> {
     pub(crate) witness: Witness,
+    pub(crate) patience: Patience,
     /// The last epoch that this node has seen in the metadata log, and when.
     pub(crate) seen: (u64, Monotonic),
     /// The fence of the witness's epoch, while this node writes.
@@ -40,6 +42,7 @@ impl<F> Memory<F> {
     pub fn new(now: Monotonic, failover_after: Duration) -> Self {
         let remembered = Remembered {
             witness: Witness::new(0, after(now, failover_after)),
+            patience: Patience::new(now),
             seen: (0, now),
             fence: None,
             inherited: VersionVector::new(),

@@ -6,7 +6,7 @@ use synapse_engine_cluster::{Lease, LeaseName};
 use synapse_engine_identity::{Origin, TxnId, VersionVector};
 
 use crate::time::{after, timeout};
-use crate::{Answer, Candidate, DISK_TIMEOUT, Error, Host, POLL_TIMEOUT, Reply, Request, Sealed};
+use crate::{Answer, Candidate, DISK_TIMEOUT, Error, Host, POLL_TIMEOUT, Remembered, Reply, Request, Sealed};
 
 /// A new epoch ends this node's term.
 pub fn learn(host: &impl Host, epoch: u64) {
@@ -33,16 +33,31 @@ pub fn lease(host: &impl Host) -> Option<Lease> {
     let (mut memory, now) = (host.memory().lock(), host.now());
     if memory.seen.0 < lease.epoch {
         memory.seen = (lease.epoch, now);
-        let until = after(now, Duration::from_millis(lease.valid_ms.into()));
-        memory.witness.renew(lease.holder?.node, lease.epoch, until);
+        let valid = Duration::from_millis(lease.valid_ms.into());
+        grant(host, &mut memory, lease.holder?, lease.epoch, valid);
     }
     Some(lease)
 }
 
-/// Whether no writer has a renewal from this node.
+fn grant<H: Host>(host: &H, memory: &mut Remembered<H::Fence>, holder: Origin, epoch: u64, valid: Duration) {
+    let now = host.now();
+    memory.witness.renew(holder.node, epoch, after(now, valid));
+    if epoch == memory.epoch() {
+        memory.patience.hear(holder, epoch, now, &host.settings());
+    }
+}
+
+/// Whether no writer has a renewal from this node, and none is expected.
 pub fn misses_writer(host: &impl Host) -> bool {
     let holder = lease(host).and_then(|lease| lease.holder);
-    holder.is_none_or(|holder| host.memory().lock().witness.misses(holder.node, host.now()))
+    let (memory, now) = (host.memory().lock(), host.now());
+    let is_missed = |it: Origin| memory.witness.misses(it.node, now) && !memory.patience.holds_on(now, &host.settings());
+    holder.is_none_or(is_missed)
+}
+
+/// After this silence this node misses the writer: `failover-after`, or more under load.
+pub fn patience(host: &impl Host) -> Duration {
+    host.memory().lock().patience.wait(host.now(), &host.settings())
 }
 
 /// What this node says of itself.
@@ -70,12 +85,13 @@ pub async fn answer(host: &impl Host, from: Origin, request: Request) -> Result<
         Request::Candidate => Reply::Candidate(candidate(host)),
         Request::Renew { epoch, valid } => {
             learn(host, epoch);
-            let until = after(host.now(), valid);
-            host.memory().lock().witness.renew(from.node, epoch, until);
+            grant(host, &mut host.memory().lock(), from, epoch, valid);
             Reply::Done
         }
         Request::Resign => {
-            host.memory().lock().witness.resign(from.node);
+            let mut memory = host.memory().lock();
+            memory.witness.resign(from.node);
+            memory.patience.resign(from);
             Reply::Done
         }
         Request::Seal(epoch) => Reply::Sealed(seal(host, epoch).await?),

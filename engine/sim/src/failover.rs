@@ -8,6 +8,7 @@ mod clients;
 mod daemon;
 mod faults;
 mod host;
+mod load;
 mod other_cell;
 mod sequence;
 mod world;
@@ -58,6 +59,8 @@ pub enum Mutant {
     GivenUpByStrangers,
     /// A writer pays no heed to `return-after`.
     WriterStays,
+    /// A member takes each silence of `failover-after` for a failure of the writer.
+    SilenceIsFailure,
     /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
     ResentAsWrite,
     /// An undo takes the row that has a key now for the one that had it.
@@ -80,7 +83,7 @@ pub struct Counts {
 /// # Errors
 /// The first law that is broken.
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
-    run_in(&World::new(seed, mutant, None))
+    run_in(&World::new(seed, mutant, None), faults::run)
 }
 
 /// The same with priorities and `return-after`, so that the writer returns in the middle of the faults.
@@ -88,10 +91,18 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
 /// # Errors
 /// The first law that is broken.
 pub fn run_returning(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
-    run_in(&World::new(seed, mutant, Some(world::FAILOVER_AFTER)))
+    run_in(&World::new(seed, mutant, Some(world::FAILOVER_AFTER)), faults::run)
 }
 
-fn run_in(world: &Rc<World>) -> Result<Counts, Law> {
+/// The same without a failure, on nodes that lack processor time.
+///
+/// # Errors
+/// The first law that is broken.
+pub fn run_loaded(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
+    run_in(&World::new(seed, mutant, None), load::run)
+}
+
+fn run_in<F: Future<Output = ()> + 'static>(world: &Rc<World>, faults: fn(Rc<World>) -> F) -> Result<Counts, Law> {
     world
         .tasks
         .spawn(crate::tasks::Owner::World, clients::run(world.clone()));
@@ -99,7 +110,7 @@ fn run_in(world: &Rc<World>) -> Result<Counts, Law> {
         let main = other_cell::change_writers(world.clone());
         world.tasks.spawn(crate::tasks::Owner::World, main);
     }
-    world.tasks.run_until(faults::run(world.clone()));
+    world.tasks.run_until(faults(world.clone()));
     let terms = world.agreed().terms(world.cell).clone();
     world.history.borrow().judge(&terms, &world.journalled())
 }

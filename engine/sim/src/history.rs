@@ -31,6 +31,9 @@ pub enum Law {
     /// When a majority runs and is linked, a commit is acknowledged without an operator.
     #[error("writes resume")]
     WritesResume,
+    /// A writer that is slow keeps its lease, and failovers that follow each other back off.
+    #[error("load causes no failover")]
+    LoadCausesNoFailover,
     /// With `return-after`, the running node with the highest priority becomes the writer.
     #[error("the writer returns")]
     WriterReturns,

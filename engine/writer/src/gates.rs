@@ -35,8 +35,10 @@ pub(crate) struct General {
 /// What the last ping of the server has found.
 #[derive(Clone, Debug)]
 pub(crate) enum Liveness {
-    /// The server has answered at this moment.
-    Up(Instant),
+    /// The server has answered.
+    Up,
+    /// A ping is under way, and the server has given no sign of life since this moment.
+    Asked(Instant),
     Down(String),
 }
 
@@ -98,7 +100,16 @@ impl Gates {
             gate.set_closing(false);
             self.announce();
         }
-        general.server = Liveness::Up(Instant::now());
+        general.server = Liveness::Up;
+    }
+
+    /// Notes that the server's silence counts from now.
+    pub(crate) fn asked(&self) {
+        let server = &mut self.general().server;
+        match server {
+            Liveness::Up | Liveness::Asked(_) => *server = Liveness::Asked(Instant::now()),
+            Liveness::Down(_) => {}
+        }
     }
 
     /// Begins to drain this node. Returns the general gate, which takes no new transaction.

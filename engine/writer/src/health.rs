@@ -98,9 +98,9 @@ impl Health {
     }
 }
 
-/// Whether the server has missed a few pings. It may be frozen.
+/// Whether the server has given no sign of life for a while. It may be frozen.
 pub(crate) fn is_silent(local: &Local) -> bool {
-    matches!(local.gates.general().server, Liveness::Up(at) if at.elapsed() > local.config.failover_after / 3)
+    matches!(local.gates.general().server, Liveness::Asked(at) if at.elapsed() > local.config.failover_after / 4)
 }
 
 /// Why this node cannot go on as the writer.
@@ -109,7 +109,7 @@ pub(crate) fn unable(local: &Local) -> Option<String> {
     match &local.gates.general().server {
         _ if !local.has_endpoint() => Some("its configuration has no [endpoint]".to_owned()),
         Liveness::Down(why) => Some(why.clone()),
-        Liveness::Up(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
+        Liveness::Up | Liveness::Asked(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
     }
 }
 

@@ -142,6 +142,11 @@ impl Network for FailoverHost {
         self.local.shared.drained.borrow().len()
     }
 
+    fn is_linked(&self, to: Origin) -> bool {
+        let shared = &self.local.shared;
+        to == shared.me || shared.peers().get(&to.node).is_some_and(|peer| peer.link.is_some())
+    }
+
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         self.request(to, request, limit).await
     }

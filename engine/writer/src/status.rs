@@ -30,6 +30,8 @@ pub struct WriterStatus {
     pub epoch: u64,
     /// When this node has learnt of that epoch.
     pub since: String,
+    /// After so many seconds of silence this node gives up on the writer: `failover-after`, or more under load.
+    pub failover_after_seconds: f64,
     /// How many nodes make a quorum; null if commits on this node cannot wait for one.
     pub quorum: Option<usize>,
     /// Whether commits wait for it by default. With `quorum = "off"` they do not.
@@ -60,6 +62,7 @@ impl Writer {
             .filter(|_| !witness::misses_writer(host))
             .map(|holder| holder.node);
         let quorum = host.local.is_synchronous().then(|| quorum::size(host));
+        let failover_after_seconds = witness::patience(host).as_secs_f64();
         let memory = host.local.gates.memory.lock();
         let ((epoch, seen), mut shown) = (memory.seen(), self.shown.lock().expect(UNPOISONED));
         if shown.0 != epoch {
@@ -70,6 +73,7 @@ impl Writer {
             node,
             epoch,
             since: humantime::format_rfc3339_seconds(shown.1).to_string(),
+            failover_after_seconds,
             quorum,
             awaits_quorum: host.local.config.quorum != Quorum::Off,
             degraded: memory.count().is_degraded(),

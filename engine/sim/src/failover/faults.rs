@@ -53,7 +53,7 @@ pub(super) async fn run(world: Rc<World>) {
 }
 
 /// Commits that were waiting do not count.
-async fn resumes(world: &World) -> bool {
+pub(super) async fn resumes(world: &World) -> bool {
     let (commits, step) = (|| world.history.borrow().commits(), Duration::from_millis(100));
     let wanted = commits() + 20;
     for _ in 0..RESUME_WITHIN.as_millis() / step.as_millis() {
@@ -75,7 +75,7 @@ async fn returns(world: &World, to: Option<usize>) -> bool {
     false
 }
 
-fn holder(world: &World) -> Option<usize> {
+pub(super) fn holder(world: &World) -> Option<usize> {
     let lease = world.agreed().lease(&LeaseName::writer(world.cell))?.clone();
     Some(world.index_of(lease.holder?))
 }

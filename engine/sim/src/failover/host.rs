@@ -110,6 +110,12 @@ impl Network for Daemon {
         0
     }
 
+    /// A killed daemon closes its links. A cut one is silent, which is the harder case.
+    fn is_linked(&self, to: Origin) -> bool {
+        let mut nodes = self.world.nodes.iter();
+        !self.world.has(Mutant::SilenceIsFailure) && nodes.any(|it| it.origin == to && it.daemon.borrow().is_some())
+    }
+
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let (world, from) = (&self.world, self.at);
         if !self.state().members(self.cell()).contains(to) {

@@ -1,4 +1,4 @@
-use super::{Law, Mutant, run, run_returning};
+use super::{Law, Mutant, run, run_loaded, run_returning};
 
 const SEEDS: u64 = 400;
 
@@ -20,6 +20,15 @@ fn every_law_holds_while_the_writer_returns() {
     }
     let stays = |seed| run_returning(seed, Some(Mutant::WriterStays)) == Err(Law::WriterReturns);
     assert!((0..SEEDS).any(stays));
+}
+
+#[test]
+fn load_causes_no_failover() {
+    for seed in 0..SEEDS / 4 {
+        run_loaded(seed, None).unwrap_or_else(|law| panic!("seed {seed} breaks: {law}"));
+    }
+    let fails_over = |seed: &u64| run_loaded(*seed, Some(Mutant::SilenceIsFailure)) == Err(Law::LoadCausesNoFailover);
+    assert!((0..20).filter(fails_over).count() > 10);
 }
 
 #[test]

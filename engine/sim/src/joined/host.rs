@@ -108,6 +108,12 @@ impl Network for Daemon {
         0
     }
 
+    fn is_linked(&self, to: Origin) -> bool {
+        let world = self.cluster.world();
+        let at = world.nodes.iter().position(|n| n.origin == to);
+        at.is_some_and(|at| world.reaches(self.at, at))
+    }
+
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let at = self.cluster.world().nodes.iter().position(|n| n.origin == to);
         let Some(peer) = at.and_then(|at| self.cluster.daemon(at)) else {

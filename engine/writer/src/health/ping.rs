@@ -19,6 +19,7 @@ use crate::error::Error;
 use crate::gates::Liveness;
 use crate::health::{FROZEN, logins};
 use crate::host::FailoverHost;
+use crate::local::Local;
 
 /// Whether commits wait for capture, the prepared transactions, and whether a standby is missing. It locks no table of the
 /// catalogue. The session's name is read by `synapse.applied_by_all`.
@@ -30,6 +31,9 @@ const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum') AND {waits for all
     WHERE s.slot_name = $1 AND w.state = 'streaming' AND w.flush_lsn IS NOT NULL";
 /// Capture starts again after many a passing error. Clients stay for this long meanwhile.
 const RECAPTURE_MAX: Duration = Duration::from_secs(15);
+
+/// What a ping reports may be this old while the server makes progress.
+const UNANSWERED_MAX: Duration = Duration::from_secs(60);
 
 /// Says why applications should not use this node.
 type Unusable = dyn Fn() -> Option<String> + Send + Sync;
@@ -92,17 +96,35 @@ async fn ping(host: &FailoverHost, unusable: &Unusable) -> Result<Infallible, Er
             return Err(not_captured());
         }
         let name = format!("synapsed quorum {applied}");
-        let row = timeout(
-            local.config.failover_after * GIVE_UP,
-            client.query_opt(&ping, &[&slot, &name]),
-        )
-        .await;
-        if let Some(row) = row.map_err(|_| Error::Frozen)?? {
+        if let Some(row) = unless_frozen(local, client.query_opt(&ping, &[&slot, &name])).await?? {
             note_ping(host, &row)?;
         }
         local.gates.answered(server_run, unusable());
         next_tick(local.tick()).await;
     }
+}
+
+/// Waits for the answer to a ping. A server is slow, and not frozen, while capture gets its changes. The wait is counted in
+/// ticks, so a pause of the daemon does not add to it.
+async fn unless_frozen<T>(local: &Local, answer: impl Future<Output = T>) -> Result<T, Error> {
+    let (shared, mut answer) = (&local.shared, std::pin::pin!(answer));
+    let progress = || {
+        let (captured, sent) = (*shared.stream.captured.borrow(), *shared.stream.sent.borrow());
+        (captured, sent, shared.counters.captured_changes.get())
+    };
+    let (mut seen, mut silence, began) = (progress(), Duration::ZERO, Instant::now());
+    local.gates.asked();
+    while silence < local.config.failover_after * GIVE_UP {
+        if let Ok(answer) = timeout(local.tick(), &mut answer).await {
+            return Ok(answer);
+        }
+        silence += local.tick();
+        if std::mem::replace(&mut seen, progress()) != seen && began.elapsed() < UNANSWERED_MAX {
+            silence = Duration::ZERO;
+            local.gates.asked();
+        }
+    }
+    Err(Error::Frozen)
 }
 
 fn note_ping(host: &FailoverHost, row: &Row) -> Result<(), Error> {

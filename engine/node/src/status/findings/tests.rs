@@ -59,6 +59,7 @@ fn a_cell_that_is_down_comes_first_and_takes_in_only_what_it_explains() {
 fn this_nodes_cell_is_down_when_it_has_too_few_nodes_for_a_commit() {
     let mut status = sample();
     status.writer = Some(WriterStatus {
+        failover_after_seconds: 1.0,
         node: Some(status.node),
         epoch: 1,
         since: String::new(),
