@@ -135,12 +135,12 @@ soak-failover: ## The writer is killed, frozen and cut off under load (ROUNDS=50
 
 .PHONY: history
 history: export SYNAPSE_TEST_DIR ?= /tmp
-history: ## Checks what clients are told while faults overlap (as root; MINUTES=60 SEED=s NODES=3 CELLS=1 REGIONS=1 QUORUM=durable MAJOR=15 RATE=500 FAULTS=all RESTORES=6 WORKLOADS=names)
+history: ## Checks what clients are told while faults overlap (as root; MINUTES=60 SEED=s NODES=3 CELLS=1 REGIONS=1 QUORUM=durable MAJOR=15 RATE=500 ROWS=1000000 FAULTS=all RESTORES=6 WORKLOADS=names)
 	@.ci/prerequisites test
 	@# With the test `reference` the programs of the backups are built, which restore the points of several cells.
 	@SYNAPSE_HISTORY_MINUTES=$(MINUTES) SYNAPSE_HISTORY_SEED=$(or $(SEED),$$((RANDOM << 15 | RANDOM))) SYNAPSE_HISTORY_NODES=$(NODES) \
 	  SYNAPSE_HISTORY_QUORUM=$(QUORUM) SYNAPSE_HISTORY_MAJOR=$(MAJOR) SYNAPSE_HISTORY_RATE=$(or $(RATE),500) SYNAPSE_HISTORY_WORKLOADS='$(WORKLOADS)' \
-	  SYNAPSE_HISTORY_CELLS=$(CELLS) SYNAPSE_HISTORY_REGIONS=$(REGIONS) SYNAPSE_HISTORY_RESTORES=$(RESTORES) SYNAPSE_HISTORY_FAULTS=$(or $(FAULTS),all) \
+	  SYNAPSE_HISTORY_ROWS=$(or $(ROWS),1000000) SYNAPSE_HISTORY_CELLS=$(CELLS) SYNAPSE_HISTORY_REGIONS=$(REGIONS) SYNAPSE_HISTORY_RESTORES=$(RESTORES) SYNAPSE_HISTORY_FAULTS=$(or $(FAULTS),all) \
 	  cargo test --quiet --profile $(or $(PROFILE),release) --workspace --test history --test reference -- --nocapture no_history
 
 suites: programs ## The test suites of PostgreSQL and of six drivers, directly and through the endpoint (Debian; SUITES=asyncpg)

@@ -1,7 +1,6 @@
 //! Rounds on real servers.
 
 use crate::faults::disks;
-use crate::faults::plan::Fault;
 use crate::paths::Paths;
 use crate::round;
 use crate::settings::Settings;
@@ -25,7 +24,7 @@ async fn transactions_in_two_cells_stay_whole_under_moves_and_faults_and_at_each
 }
 
 async fn run(settings: Settings) {
-    if settings.faults.contains(&Fault::FullDisk) && !disks::are_private() {
+    if settings.has_disks() && !disks::are_private() {
         return disks::run_privately();
     }
     let (mut transactions, mut faults, mut paths) = (0, 0, Paths::default());

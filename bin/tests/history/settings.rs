@@ -24,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) major: &'static str,
     /// Clients begin about so many transactions a second, if the cluster keeps up.
     pub(crate) rate: u32,
+    /// Of each commit of the workload `bulk`.
+    pub(crate) rows: u32,
     pub(crate) faults: Vec<Fault>,
     /// With cells, each round is restored to so many moments.
     pub(crate) restores: usize,
@@ -32,11 +34,12 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Without variables it is a light minute, with the faults that the user has the rights for.
+    /// Without variables it is a light minute, with the faults that need no loop device and that the user has the rights for.
     pub(crate) fn from_environment() -> Settings {
         let all = FAULTS.iter().map(|(_, fault)| *fault);
         let faults = match variable::<String>("FAULTS").as_deref() {
             None => all
+                .filter(|fault| *fault != Fault::Blackout)
                 .filter(|fault| *fault != Fault::FullDisk || disks::are_allowed())
                 .collect(),
             Some("all") => all.collect(),
@@ -52,6 +55,7 @@ impl Settings {
             quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
             major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
             rate: variable("RATE").unwrap_or(50),
+            rows: variable("ROWS").unwrap_or(200),
             restores: variable("RESTORES").unwrap_or(6),
             workloads: variable::<String>("WORKLOADS")
                 .map(|names| names.split(',').map(str::to_owned).collect())
@@ -59,8 +63,8 @@ impl Settings {
             faults,
         };
         assert!(
-            !settings.duration.is_zero() && settings.rate > 0,
-            "MINUTES and RATE are above 0"
+            !settings.duration.is_zero() && settings.rate > 0 && settings.rows > 0,
+            "MINUTES, RATE and ROWS are above 0"
         );
         assert!(settings.nodes >= 3, "NODES is at least 3: fewer have no failover");
         assert!(
@@ -73,6 +77,11 @@ impl Settings {
             "QUORUM is durable or applied"
         );
         settings
+    }
+
+    /// Whether each daemon and each server gets a file system of its own.
+    pub(crate) fn has_disks(&self) -> bool {
+        self.faults.contains(&Fault::FullDisk) || self.faults.contains(&Fault::Blackout)
     }
 
     pub(crate) fn rounds(&self) -> impl Iterator<Item = Settings> {
@@ -102,6 +111,7 @@ impl fmt::Display for Settings {
             quorum,
             major,
             rate,
+            rows,
             faults,
             restores,
             workloads,
@@ -115,7 +125,7 @@ impl fmt::Display for Settings {
         let minutes = duration.as_secs_f64() / 60.0;
         write!(
             out,
-            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} REGIONS={regions} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults} RESTORES={restores}"
+            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} REGIONS={regions} QUORUM={quorum} MAJOR={major} RATE={rate} ROWS={rows} FAULTS={faults} RESTORES={restores}"
         )?;
         match workloads.is_empty() {
             true => Ok(()),

@@ -32,7 +32,7 @@ pub(crate) type SchemaLock = Arc<tokio::sync::Mutex<()>>;
 
 pub(crate) struct Stage {
     /// They are unmounted before the cluster is removed.
-    _disks: Disks,
+    pub(crate) disks: Disks,
     pub(crate) cluster: Cluster,
     /// `main` is the first.
     pub(crate) cells: Vec<Cell>,
@@ -62,8 +62,12 @@ impl Stage {
             let travel = async || (cluster.status(&node).await["schema_changes"] == "replicate").then_some(());
             cluster.until("schema changes travel", travel).await;
         }
-        let has_disks = settings.faults.contains(&Fault::FullDisk);
-        let (mut disks, what) = (Disks::default(), if has_disks { What::Both } else { What::Engine });
+        let has_disks = settings.has_disks();
+        let are_images = settings.faults.contains(&Fault::Blackout);
+        let (mut disks, what) = (
+            Disks::new(are_images),
+            if has_disks { What::Both } else { What::Engine },
+        );
         for node in cluster.names() {
             cluster.stop(&node, what).await;
             if has_disks {
@@ -78,7 +82,7 @@ impl Stage {
             cluster.start_again(&node, what).await;
         }
         Stage {
-            _disks: disks,
+            disks,
             cluster,
             cells,
             links,

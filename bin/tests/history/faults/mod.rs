@@ -44,6 +44,7 @@ pub(crate) struct Faults<'a> {
     harms: Vec<(String, Harm, Instant)>,
     supervisor: Supervisor,
     journals: Journals,
+    /// Switchovers and starvations, which end by themselves.
     moves: JoinSet<()>,
     /// At most one member is drained or away. With fewer members commits may be late, which is no violation.
     absence: JoinSet<()>,
@@ -147,12 +148,16 @@ impl Faults<'_> {
             }
             Fault::Step => self.kill_at_step(&node, strike).await,
             Fault::Stall => Harm::Stalled(steps::stall(self.stage).await),
-            Fault::Freeze => Harm::Frozen(processes::freeze(cluster, &node, what)),
+            Fault::Freeze => Harm::Frozen(processes::freeze(&processes::of(cluster, &node, what))),
+            Fault::Starve | Fault::Blackout => {
+                let nodes = if heads { cluster.names() } else { vec![node] };
+                return self.strike_all(&nodes, strike).await;
+            }
             Fault::PowerLoss => self.lose_power(&node).await,
             Fault::Cut | Fault::OneWay => self.cut(strike, &node, &peers),
             Fault::Region => Harm::Cut(regions::cut_off(self.stage, self.struck[&fault], self.diary).await?),
             Fault::FullDisk => {
-                disks::fill(cluster, &node, what);
+                self.stage.disks.fill(cluster, &node, what);
                 Harm::Full(what)
             }
             Fault::Clock => {
@@ -162,6 +167,30 @@ impl Faults<'_> {
             Fault::Move | Fault::Drain | Fault::Leave => return self.command(operator, strike).await,
         };
         self.harms.push((node, harm, Instant::now() + lasts));
+        Ok(())
+    }
+
+    /// Starves these nodes, or takes their power, all at the same moment.
+    async fn strike_all(&mut self, nodes: &[String], strike: Strike) -> Result<(), String> {
+        self.diary.note(&format!("  it hits {}", nodes.join(", ")));
+        let of = |node: &String| processes::of(&self.stage.cluster, node, What::Both);
+        let running = Vec::from_iter(nodes.iter().flat_map(of));
+        if strike.fault == Fault::Starve {
+            self.moves.spawn(processes::starve(running, 2 * strike.lasts));
+            return Ok(());
+        }
+        let frozen = processes::freeze(&running);
+        for node in nodes {
+            disks::lose_power(&self.stage.cluster, node);
+            let signals = [Signal::KILL; 2];
+            self.supervisor.end(&self.stage.cluster, node, What::Both, signals);
+        }
+        frozen.iter().for_each(|process| process.signal(Signal::KILL));
+        for node in nodes {
+            disks::regain_power(&self.stage.cluster, node).await?;
+            let end = Instant::now() + strike.lasts;
+            self.harms.push((node.clone(), Harm::Down(What::Both), end));
+        }
         Ok(())
     }
 
@@ -232,7 +261,7 @@ impl Faults<'_> {
     }
 
     async fn lose_power(&mut self, node: &str) -> Harm {
-        let frozen = processes::freeze(&self.stage.cluster, node, What::Both);
+        let frozen = processes::freeze(&processes::of(&self.stage.cluster, node, What::Both));
         self.supervisor
             .end(&self.stage.cluster, node, What::Both, [Signal::KILL; 2]);
         frozen.iter().for_each(|process| process.signal(Signal::KILL));
@@ -254,7 +283,7 @@ impl Faults<'_> {
             Harm::Frozen(all) => all.iter().for_each(|process| process.signal(Signal::CONT)),
             Harm::Cut(pairs) => pairs.iter().for_each(|[a, b]| links.mend(a, b)),
             Harm::Full(what) => {
-                disks::free(cluster, node, what);
+                self.stage.disks.free(cluster, node, what);
                 self.journals.keep(&cluster.data_dir(node));
             }
             Harm::Clock => cluster.set_clock(node, 0),

@@ -15,8 +15,12 @@ pub(crate) enum Fault {
     Stop,
     /// SIGSTOP.
     Freeze,
-    /// All processes of a node die at once, and what they had not synced is lost.
+    /// All nodes, or one, run for a quarter of the time.
+    Starve,
+    /// All processes of a node die at once, and what its journal had not synced is lost.
     PowerLoss,
+    /// The same for all nodes, or one, on file systems that lose all that was not synced.
+    Blackout,
     /// A node is cut off from all others, or its whole cell from the other cells. Clients still reach it.
     Cut,
     /// What one node sends to another is lost.
@@ -37,11 +41,13 @@ pub(crate) enum Fault {
 }
 
 /// The faults, by their names in `FAULTS`.
-pub(crate) const FAULTS: [(&str, Fault); 14] = [
+pub(crate) const FAULTS: [(&str, Fault); 16] = [
     ("kill", Fault::Kill),
     ("stop", Fault::Stop),
     ("freeze", Fault::Freeze),
+    ("starve", Fault::Starve),
     ("power-loss", Fault::PowerLoss),
+    ("blackout", Fault::Blackout),
     ("cut", Fault::Cut),
     ("one-way", Fault::OneWay),
     ("full-disk", Fault::FullDisk),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -73,18 +73,31 @@ impl Process {
     }
 }
 
-/// Stops the processes of a node with SIGSTOP, and returns them.
-pub(super) fn freeze(cluster: &Cluster, node: &str, what: What) -> Vec<Process> {
+/// The daemon and the postmaster of a node, as far as they run.
+pub(super) fn of(cluster: &Cluster, node: &str, what: What) -> Vec<Process> {
     let daemon = Process::daemon(cluster, node).filter(|_| what != What::Postgres);
     let postmaster = Process::postmaster(cluster, node).filter(|_| what != What::Engine);
-    let mut all: Vec<_> = daemon.into_iter().chain(postmaster).collect();
-    // The postmaster comes first, so that it forks no more.
-    all.iter().for_each(|process| process.signal(Signal::STOP));
-    for child in postmaster.map(Process::children).unwrap_or_default() {
-        child.signal(Signal::STOP);
-        all.push(child);
+    daemon.into_iter().chain(postmaster).collect()
+}
+
+/// Stops these processes and their children with SIGSTOP, and returns them all.
+pub(super) fn freeze(parents: &[Process]) -> Vec<Process> {
+    // A postmaster comes first, so that it forks no more.
+    parents.iter().for_each(|process| process.signal(Signal::STOP));
+    let children = Vec::from_iter(parents.iter().flat_map(|process| process.children()));
+    children.iter().for_each(|process| process.signal(Signal::STOP));
+    [parents, &children].concat()
+}
+
+/// Lets these processes and their children run for 0.4 s in each 1.6 s.
+pub(super) async fn starve(parents: Vec<Process>, lasts: Duration) {
+    let began = Instant::now();
+    while began.elapsed() < lasts {
+        let frozen = freeze(&parents);
+        tokio::time::sleep(Duration::from_millis(1_200)).await;
+        frozen.iter().for_each(|process| process.signal(Signal::CONT));
+        tokio::time::sleep(Duration::from_millis(400)).await;
     }
-    all
 }
 
 /// Does what systemd does for a service, and notes each daemon that ends although nobody has told it to.

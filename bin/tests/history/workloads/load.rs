@@ -33,7 +33,7 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn new(schema: &SchemaLock, settings: &Settings) -> Load {
         let (has_cells, wanted) = (settings.cells > 1, &settings.workloads);
-        let mut all = super::all(schema, has_cells);
+        let mut all = super::all(schema, has_cells, settings.rows);
         let known = Vec::from_iter(all.iter().map(|it| it.name()));
         if let Some(name) = wanted.iter().find(|name| !known.contains(&name.as_str())) {
             panic!("WORKLOADS has {name:?}: say some of {known:?}");

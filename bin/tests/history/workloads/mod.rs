@@ -4,6 +4,7 @@
 //! of several statements writes rows.
 
 mod bank;
+mod bulk;
 mod claims;
 pub(crate) mod client;
 mod counters;
@@ -50,7 +51,7 @@ pub(crate) trait Workload {
     fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>>;
 }
 
-fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
+fn all(schema: &SchemaLock, has_cells: bool, bulk_rows: u32) -> Vec<Box<dyn Workload>> {
     let mut all: Vec<Box<dyn Workload>> = vec![
         Box::new(lists::Appends::new(Isolation::ReadCommitted, has_cells)),
         Box::new(lists::Appends::new(Isolation::Serializable, false)),
@@ -61,6 +62,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         Box::new(families::Families::new(has_cells)),
         Box::new(documents::Documents::new(has_cells)),
         Box::new(schema::Changes::new(schema.clone(), has_cells)),
+        Box::new(bulk::Bulk::new(bulk_rows)),
     ];
     if has_cells {
         all.push(Box::new(payments::Payments::new(schema.clone())));
