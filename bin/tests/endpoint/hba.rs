@@ -305,7 +305,7 @@ async fn the_rules_count_that_the_server_has_loaded_and_not_those_on_its_disk() 
 }
 
 #[tokio::test]
-async fn the_writers_rules_count_on_each_port_and_behind_a_proxy_and_nodes_that_differ_are_named() {
+async fn the_writers_rules_count_on_each_port_behind_a_proxy_and_after_a_switchover() {
     let cluster = start(&[Server::Own; 2], "auth = 'scram', proxy-from = ['127.0.0.9']").await;
     let [writer, other] = &cluster.by_role().await;
     cluster
@@ -323,10 +323,8 @@ async fn the_writers_rules_count_on_each_port_and_behind_a_proxy_and_nodes_that_
 
     let rules = "host app app 192.0.2.0/24 md5\nhost app app 2001:db8::/32 md5\nhost pgbouncer all all md5";
     cluster.load_hba(writer, rules).await;
-    cluster.load_hba(other, "host all all 198.51.100.7/32 md5").await;
-    cluster
-        .until_status(other, "warnings", "pg_hba.conf differ between n1 and n2")
-        .await;
+    let differs = format!("pg_hba.conf of {other} has other host lines than the endpoints apply");
+    cluster.until_status(other, "warnings", &differs).await;
     let from = async |port, client: &str, database| {
         let header = format!("PROXY TCP4 {client} 127.0.0.1 1 2\r\n");
         verdict(&greeting(port, 9, &header, &[("database", database)]).await).to_owned()
@@ -340,13 +338,26 @@ async fn the_writers_rules_count_on_each_port_and_behind_a_proxy_and_nodes_that_
         }
     }
     has(&cluster.ctl(other, &["writer", "move"]).await, "exit 0");
-    let has_moved = async || (from(cluster.port(writer), "198.51.100.7", "app").await == "password").then_some(());
+    // Its file has missed the change, as that of a node that joins has.
+    assert_eq!(from(cluster.port(other), "192.0.2.7", "app").await, "password");
+    cluster.load_hba(other, rules).await;
+    let is_alike = async || (!cluster.status(other).await["warnings"].to_string().contains("pg_hba")).then_some(());
+    cluster.until("the files are alike", is_alike).await;
+
+    // A file that had the cell's rules is changed before its node writes, as in a rolling restart.
+    let later = "host all all 198.51.100.7/32 md5";
+    cluster.load_hba(writer, later).await;
+    let differ = "pg_hba.conf differ between n1 and n2";
+    cluster.until_status(other, "warnings", differ).await;
+    assert_eq!(from(cluster.port(writer), "192.0.2.7", "app").await, "password");
+    has(&cluster.ctl(other, &["writer", "move"]).await, "exit 0");
+    let has_moved = async || (from(cluster.port(other), "198.51.100.7", "app").await == "password").then_some(());
     cluster.until("the new writer's rules count", has_moved).await;
     assert_eq!(
-        from(cluster.port(writer), "192.0.2.7", "app").await,
+        from(cluster.port(other), "192.0.2.7", "app").await,
         "no pg_hba.conf entry"
     );
-    cluster.load_hba(other, rules).await;
+    cluster.load_hba(other, later).await;
     let is_quiet = async || (!cluster.status(other).await["warnings"].to_string().contains("pg_hba")).then_some(());
     cluster.until("nothing is named", is_quiet).await;
 }

@@ -107,6 +107,7 @@ async fn a_void_delete_takes_no_row_whose_key_change_stands() {
 async fn a_row_is_not_missed_between_its_old_key_and_its_new_one() {
     const PAUSE: &str = "CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
             AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+        COMMENT ON FUNCTION pause IS 'synapse: fires on each node';
         CREATE TRIGGER pause AFTER INSERT OR UPDATE ON docs FOR EACH ROW EXECUTE FUNCTION pause();
         ALTER TABLE docs ENABLE REPLICA TRIGGER pause";
     let mut cluster = start(KEYS).await;

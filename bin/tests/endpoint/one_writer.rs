@@ -99,6 +99,22 @@ async fn a_commit_waits_for_the_quorum_on_each_port_unless_its_client_has_asked_
 }
 
 #[tokio::test]
+async fn a_prepared_commit_of_the_own_port_waits_for_the_quorum() {
+    let cluster = start(&THREE, "wait-timeout = '3m'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let mut direct = cluster.direct(writer).await;
+    direct
+        .value("BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'g'")
+        .await;
+    cluster.hold(writer, a).await;
+    cluster.hold(writer, b).await;
+    direct.send("Q COMMIT PREPARED 'g'").await;
+    cluster.until_problem(writer, "has waited for a quorum").await;
+    cluster.resume_all().await;
+    assert_eq!(direct.read("Z").await, "COMMIT PREPARED ZI");
+}
+
+#[tokio::test]
 async fn a_switchover_waits_for_a_transaction_of_the_writers_own_port() {
     let cluster = start(&THREE, "").await;
     let [writer, next, _] = &cluster.by_role().await;

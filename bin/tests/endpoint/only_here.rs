@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use crate::cluster::Server;
+use crate::raw::Raw;
 use crate::{has, start};
 
 #[tokio::test]
@@ -15,20 +16,32 @@ async fn what_only_one_server_has_stops_each_command_that_would_lose_it() {
     for refused in [
         subscription,
         "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
+        "CREATE TABLESPACE fast LOCATION '/nowhere'",
+        "EXPLAIN ANALYZE CREATE TABLE made AS TABLE t",
+        "EXPLAIN (ANALYZE) SELECT * INTO made FROM t",
+        "UPDATE pg_catalog.pg_attribute SET attnotnull = true WHERE attrelid = 't'::regclass",
+        "DELETE FROM pg_enum",
     ] {
-        assert_eq!(admin.query(refused).await, "E0A000 ZI");
+        assert_eq!(admin.query(refused).await, "E0A000 ZI", "{refused}");
     }
+    admin.value("EXPLAIN CREATE TABLE made AS TABLE t").await;
+    admin.value("EXPLAIN ANALYZE CREATE TEMP TABLE made AS TABLE t").await;
     cluster.sql(writer, "SELECT lo_create(0)").await;
+    // No provider of labels comes with a server.
+    let label = "INSERT INTO pg_shseclabel VALUES ('app'::regrole, 'pg_authid'::regclass, 'anon', 'MASKED')";
+    cluster.sql(writer, label).await;
+    cluster.sql(writer, "CREATE PUBLICATION p FOR TABLE t").await;
     cluster.sql(writer, subscription).await;
     cluster.sql_alone(writer, "CREATE DATABASE wiki").await;
-    let mut wiki = crate::raw::Raw::connect(
+    let mut wiki = Raw::connect(
         cluster.node(writer).postgres_port,
         &[("user", "postgres"), ("database", "wiki")],
     )
     .await;
     wiki.value("CREATE TABLE page (v int)").await;
-    let commands: [&[&str]; 4] = [
+    let commands: [&[&str]; 5] = [
         &["writer", "move"],
+        &["node", "drain", writer],
         &["node", "add", "n3"],
         &["node", "remove", writer, "--confirm"],
         &["verify"],
@@ -36,18 +49,105 @@ async fn what_only_one_server_has_stops_each_command_that_would_lose_it() {
     for command in commands {
         let said = cluster.ctl(peer, command).await;
         assert!(!said.contains("exit 0"), "{said}");
-        for thing in ["large objects", "the database wiki", "the subscription s"] {
+        for thing in [
+            "large objects",
+            "the database wiki",
+            "the subscription s",
+            "the publication p",
+            "security labels",
+        ] {
             has(&said, &format!("only {writer} has {thing}"));
         }
     }
 
     let declared =
-        "COMMENT ON DATABASE wiki IS 'synapse: not replicated'; COMMENT ON SUBSCRIPTION s IS 'synapse: not replicated'";
+        "COMMENT ON DATABASE wiki IS 'synapse: not replicated'; COMMENT ON SUBSCRIPTION s IS 'synapse: not replicated';
+        COMMENT ON PUBLICATION p IS 'synapse: not replicated'";
     cluster.sql(writer, declared).await;
-    let excluded = |text: &str| format!("{text}\n[replication]\nexclude = ['pg_catalog.pg_largeobject']\n");
+    let excluded = |text: &str| {
+        format!("{text}\n[replication]\nexclude = ['pg_catalog.pg_largeobject', 'pg_catalog.pg_shseclabel']\n")
+    };
     cluster.reconfigure(writer, excluded).await;
     cluster.until_ready().await;
     has(&cluster.ctl(peer, &["verify"]).await, "exit 0");
+}
+
+#[tokio::test]
+async fn another_database_takes_writers_only_once_it_is_declared_local() {
+    let mut cluster = start(&[Server::Own; 2], "").await;
+    let [writer, peer] = &cluster.by_role().await;
+    let port = cluster.port(peer);
+    let connect = async |database| Raw::try_connect(port, &[("user", "postgres"), ("database", database)]).await;
+    // As `createdb` does it.
+    let mut maintenance = connect("postgres").await.unwrap();
+    for database in ["wiki", "test_shop"] {
+        maintenance.value(&format!("CREATE DATABASE {database}")).await;
+        has(
+            &connect(database).await.err().unwrap(),
+            "does not replicate the database",
+        );
+    }
+    maintenance
+        .value("COMMENT ON DATABASE wiki IS 'synapse: not replicated'")
+        .await;
+    connect("wiki").await.unwrap().value("CREATE TABLE page (v int)").await;
+
+    for node in [writer, peer] {
+        let declared = |text: &str| text.replace("failover-after", "local-databases = ['test_*'], failover-after");
+        cluster.reconfigure(node, declared).await;
+    }
+    let [_, next] = &cluster.by_role().await;
+    let mut tests = cluster
+        .until("the database is open", async || connect("test_shop").await.ok())
+        .await;
+    tests.value("CREATE TABLE sale (v int)").await;
+    cluster.move_to(next).await;
+}
+
+#[tokio::test]
+async fn a_publication_and_a_role_are_on_the_next_writer_or_the_switchover_is_refused() {
+    let cluster = start(&[Server::Own, Server::Eighteen], "").await;
+    let [writer, peer] = &cluster.by_role().await;
+    let mut admin = cluster.admin(peer).await;
+    let published = "SELECT concat(string_agg(tablename, ' ')) FROM pg_publication_tables WHERE pubname = 'shop'";
+    admin.value("CREATE PUBLICATION shop FOR TABLE t").await;
+    cluster.until_value(peer, published, "t").await;
+
+    cluster.sql_alone(writer, "CREATE ROLE ann LOGIN").await;
+    let refused = cluster.ctl(peer, &["writer", "move"]).await;
+    has(&refused, "the next writer would lack something");
+    has(&refused, "ann");
+    cluster.sql_alone(peer, "CREATE ROLE ann LOGIN").await;
+    cluster.move_to(peer).await;
+
+    admin.value("DROP PUBLICATION shop").await;
+    cluster.until_value(writer, published, "").await;
+}
+
+#[tokio::test]
+async fn a_trigger_fires_on_other_nodes_only_if_its_function_says_that_it_may() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [writer, _] = &cluster.by_role().await;
+    let mut client = cluster.client("n1").await;
+    let audit = "CREATE TABLE audit (id bigint);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.audit VALUES (new.id); RETURN NULL; END';
+        CREATE TRIGGER note AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION note()";
+    client.value(audit).await;
+    for mode in ["ALWAYS", "REPLICA"] {
+        let enable = format!("ALTER TABLE t ENABLE {mode} TRIGGER note");
+        assert_eq!(client.query(&enable).await, "E0A000 ZI");
+        has(&client.error, "would fire again on the other nodes");
+    }
+    client.value("INSERT INTO t VALUES (1)").await;
+    cluster.equal(&["t", "audit"]).await;
+
+    client
+        .value("COMMENT ON FUNCTION note IS 'synapse: fires on each node'")
+        .await;
+    client.value("ALTER TABLE t ENABLE ALWAYS TRIGGER note").await;
+    client.value("COMMENT ON FUNCTION note IS NULL").await;
+    let refused = cluster.ctl(writer, &["writer", "move"]).await;
+    has(&refused, "what the trigger note on public.t writes");
 }
 
 #[tokio::test]

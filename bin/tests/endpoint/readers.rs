@@ -31,7 +31,9 @@ async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
         &mut Raw::connect(cluster.port(b) + 1, &[]).await,
     );
     has(&reader.query("DELETE FROM t").await, "E25006");
-    has(&reader.query("LISTEN c; UNLISTEN c").await, "N01000");
+    for signal in ["LISTEN c", "NOTIFY c", "SELECT pg_notify('c', '')"] {
+        has(&reader.query(signal).await, "E25006");
+    }
     // pgdog 823. The two clients use different endpoints.
     client.value("SET synchronous_commit = off").await;
     for n in 1..=60 {

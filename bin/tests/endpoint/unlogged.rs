@@ -53,6 +53,27 @@ async fn a_switchover_keeps_unlogged_rows_and_the_reader_port_shows_them() {
     assert_eq!(client.value("SELECT count(*) FROM seen").await, "1");
 }
 
+/// Another node refreshes a view at another moment, and has sequences of its own.
+#[tokio::test]
+async fn the_reader_port_shows_the_writers_materialized_views_and_sequences() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    client
+        .value("CREATE SEQUENCE s; CREATE MATERIALIZED VIEW m AS SELECT current_setting('port')")
+        .await;
+    client.value("SELECT nextval('s') FROM generate_series(1, 5)").await;
+    for node in cluster.names() {
+        let mut reader = Raw::connect(cluster.node(&node).endpoint_ports()[1], &[]).await;
+        for query in [
+            "TABLE m",
+            "SELECT last_value FROM s",
+            "SELECT last_value FROM pg_sequences WHERE sequencename = 's'",
+        ] {
+            assert_eq!(reader.value(query).await, client.value(query).await, "{query}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn no_row_of_an_unlogged_table_returns() {
     let cluster = start(&[Server::Own; 2], "").await;

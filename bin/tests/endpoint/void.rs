@@ -123,6 +123,50 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     assert_eq!(cluster.value(writer, facts).await.unwrap(), wanted);
 }
 
+/// No endpoint learns the id of such a commit. Arriving late, it would overwrite what was acknowledged since.
+#[tokio::test]
+async fn a_statement_that_commits_by_itself_is_void_too() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let nodes @ [writer, a, b] = &cluster.by_role().await;
+    let mut client = cluster.client(a).await;
+    client
+        .value("CREATE PROCEDURE pay(int) LANGUAGE sql AS 'UPDATE t SET v = v + 100 WHERE id IN ($1, -$1)'")
+        .await;
+    client
+        .value("INSERT INTO t SELECT n, 0 FROM generate_series(-3, 3) n")
+        .await;
+    cluster.settle().await;
+    cluster.hold(writer, a).await;
+    cluster.hold(writer, b).await;
+    let mut in_doubt = Vec::new();
+    for script in [
+        "P CALL pay(1)|B|E|S",
+        "Q DO 'BEGIN CALL pay(2); COMMIT; END'",
+        "Q UPDATE t SET v = 100 WHERE id = 3; UPDATE t SET v = 100 WHERE id = -3",
+    ] {
+        in_doubt.push(cluster.client(a).await);
+        in_doubt.last_mut().unwrap().send(script).await;
+    }
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    cluster.until_value(writer, waiting, "3").await;
+    cluster.kill(writer, What::Engine).await;
+    cluster.kill(writer, What::Postgres).await;
+    for mut client in in_doubt {
+        has(&client.read("Z").await, "E08007");
+    }
+    client.value("UPDATE t SET v = 1 WHERE id > 0").await;
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster
+        .until_value(writer, "SELECT count(*) FROM synapse.voided", "3")
+        .await;
+    for node in nodes {
+        cluster
+            .until_value(node, "SELECT string_agg(v::text, '' ORDER BY id) FROM t", "0000111")
+            .await;
+    }
+}
+
 #[tokio::test]
 async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
     let mut cluster = start_with(&THREE, KEYS).await;

@@ -81,6 +81,8 @@ pub enum Error {
          longer --timeout, or add --force to lose their rows"
     )]
     UnloggedStay { to: NodeId, why: String },
+    #[error("refused without --force, because the next writer would lack something: {0}")]
+    WouldLack(String),
     #[error("{0} has the lease, and does not write yet")]
     NotWritingYet(NodeId),
 }

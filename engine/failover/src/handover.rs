@@ -107,6 +107,9 @@ pub async fn hand_over(host: &impl Host, wanted: Move) -> Result<NodeId, Error> 
     let to = successor(host, wanted.to).await?;
     // Most of its lag goes while clients still write.
     bring_up(host, to).await?;
+    if !wanted.force {
+        require_nothing_lacking(host, to).await?;
+    }
     let given = async {
         let is_quiet = close(host, &fence, wanted).await?;
         bring_up(host, to).await?;
@@ -130,6 +133,15 @@ pub async fn hand_over(host: &impl Host, wanted: Move) -> Result<NodeId, Error> 
     };
     let writer = timeout(host, 2 * DISK_TIMEOUT, writes).await;
     writer.ok_or(Error::NotWritingYet(to.node))
+}
+
+/// The law **nothing exists on one server alone**.
+async fn require_nothing_lacking(host: &impl Host, to: Origin) -> Result<(), Error> {
+    let lacking = timeout(host, 2 * DISK_TIMEOUT, host.lacking_on(to)).await;
+    match &lacking.ok_or(Error::NoAnswer(host.me().node))??[..] {
+        [] => Ok(()),
+        things => Err(Error::WouldLack(things.join("; "))),
+    }
 }
 
 /// Lets the open transactions end, and no new one begin. Returns whether it is certain that no provisional commit follows.

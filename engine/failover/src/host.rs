@@ -146,6 +146,8 @@ pub trait Server {
     fn take_over(&self, from: Vec<Origin>) -> impl Future<Output = ()>;
     /// Has the server's sequences go on above the stored reservation.
     fn take_sequences(&self, epoch: u64) -> impl Future<Output = Result<(), Error>>;
+    /// What this server has, and a successor that has applied all would still lack. Each is a sentence with a way out.
+    fn lacking_on(&self, to: Origin) -> impl Future<Output = Result<Vec<String>, Error>>;
     /// Copies to a successor what only this server has: unlogged rows. The fence is closed and empty. It is shut before
     /// the copy counts, because a write would outdate that.
     fn give_unlogged(&self, to: Origin, epoch: u64, fence: &Self::Fence) -> impl Future<Output = Result<(), Error>>;

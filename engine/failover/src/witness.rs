@@ -51,7 +51,8 @@ fn grant<H: Host>(host: &H, memory: &mut Remembered<H::Fence>, holder: Origin, e
 pub fn misses_writer(host: &impl Host) -> bool {
     let holder = lease(host).and_then(|lease| lease.holder);
     let (memory, now) = (host.memory().lock(), host.now());
-    let is_missed = |it: Origin| memory.witness.misses(it.node, now) && !memory.patience.holds_on(now, &host.settings());
+    let is_missed =
+        |it: Origin| memory.witness.misses(it.node, now) && !memory.patience.holds_on(now, &host.settings());
     holder.is_none_or(is_missed)
 }
 

@@ -18,9 +18,9 @@ CREATE TABLE IF NOT EXISTS synapse.feed_rounds (
     round     bytea       NOT NULL
 );
 
--- A publication belongs to one server. While there is a feed, each of the writer's gets a row with each change of its
--- tables, in the same transaction. So the feed knows what it had at each position, also before a consumer has named it.
--- The other nodes make theirs alike.
+-- From the first feed on, or the first change of a publication through an endpoint, each publication of the writer gets
+-- a row with each change of its tables, in the same transaction. So the feed knows what it had at each position, also
+-- before a consumer has named it. The other nodes make theirs alike.
 CREATE TABLE IF NOT EXISTS synapse.feed_publications (
     name       text   NOT NULL,
     version    bigint NOT NULL,
@@ -95,10 +95,14 @@ BEGIN
         IF (p.now -> 'is_filtered')::boolean OR p.name = 'synapse' THEN
             -- It stays this server's own.
             CONTINUE WHEN p.was IS NULL AND p.name <> ALL (coalesce(p_more, '{}'));
-            RAISE feature_not_supported USING
-                MESSAGE = format('a feed cannot read the publication %I', p.name),
-                HINT = 'Give feeds a publication of your own, without row filters and lists of columns. '
-                       'For a slot on one server, create another.';
+            IF p.name = ANY (p_more) OR EXISTS (TABLE synapse.feeds) THEN
+                RAISE feature_not_supported USING
+                    MESSAGE = format('a feed cannot read the publication %I', p.name),
+                    HINT = 'Give feeds a publication of your own, without row filters and lists of columns. '
+                           'For a slot on one server, create another.';
+            END IF;
+            -- The copies are dropped.
+            p.now := NULL;
         END IF;
         INSERT INTO synapse.feed_publications
         SELECT p.name, coalesce(max(version), 0) + 1, p.now FROM synapse.feed_publications;
@@ -152,7 +156,10 @@ BEGIN
     IF current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
        AND (SELECT bool_and(schema_name IS NOT DISTINCT FROM 'pg_temp') FROM pg_event_trigger_ddl_commands())
            IS NOT TRUE THEN
-        PERFORM synapse.note_publications(), synapse.keep_published();
+        PERFORM synapse.note_publications(
+                    CASE WHEN tg_tag LIKE '% PUBLICATION' AND current_setting('synapse.port', true) <> ''
+                         THEN '{}'::text[] END),
+                synapse.keep_published();
     END IF;
 END $$;
 

@@ -35,7 +35,7 @@ BEGIN
 END $$;
 
 -- Fails unless this session may write the table, or change the schema if that is null. Returns whether its commit is
--- one of the writer's own port, which no endpoint looks after.
+-- one that no endpoint looks after: of the writer's own port, or of a statement that commits by itself.
 CREATE OR REPLACE FUNCTION synapse.require_writer(p_table oid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -46,8 +46,8 @@ DECLARE
     v_limit timestamptz := clock_timestamp() + interval '5 s';
     w       synapse.one_writer;
 BEGIN
-    IF v_port = 'writer' THEN
-        RETURN false;
+    IF v_port IN ('writer', 'self-committing') THEN
+        RETURN v_port <> 'writer';
     END IF;
     SELECT * INTO w FROM synapse.one_writer;
     IF FOUND AND v_port = 'reader' THEN
@@ -130,14 +130,18 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_level   text := (SELECT commit_level FROM synapse.one_writer);
+    v_port    text := coalesce(current_setting('synapse.port', true), '');
     v_context text;
 BEGIN
-    IF NOT synapse.takes_writes() THEN
+    IF v_port = 'writer' THEN
+        RETURN NULL;
+    ELSIF v_port <> 'self-committing' AND NOT synapse.takes_writes() THEN
         PERFORM synapse.refuse_beside_writer('it is no longer the writer, so this transaction is rolled back');
     END IF;
-    -- What the client has asked for counts, and what the server or the role has by default does not.
+    -- What the client has asked for counts, and what the server or the role has by default does not. COMMIT PREPARED
+    -- fires no trigger, so after PREPARE TRANSACTION the level lasts for the session.
     IF v_level IS NOT NULL AND current_setting('synchronous_commit') NOT IN (v_level, 'remote_apply') THEN
-        PERFORM set_config(name, v_level, true)
+        PERFORM set_config(name, v_level, current_query() !~* '\mprepare\s+transaction\M')
            FROM pg_settings WHERE name = 'synchronous_commit' AND source NOT IN ('client', 'session');
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;

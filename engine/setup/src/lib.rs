@@ -63,7 +63,7 @@ pub use oids::{OidKind, TypeOids, reserve_oids};
 pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use parts::{make_way_for_script, parts_in_doubt, roll_back_parts};
-pub use pattern::{InvalidPattern, Pattern, excluded};
+pub use pattern::{InvalidPattern, Pattern, excluded, fits};
 pub use renamed::{FormerNames, former_names};
 pub use renew::renew_guards;
 pub use restored::{

@@ -81,6 +81,12 @@ impl From<Pattern> for String {
     }
 }
 
+/// Whether a name fits a text in which `*` stands for any run of characters.
+#[must_use]
+pub fn fits(pattern: &str, name: &str) -> bool {
+    Glob(pattern.split('*').map(str::to_owned).collect()).matches(name)
+}
+
 /// Literal pieces with any run of characters between them: `a*b` is `["a", "b"]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Glob(Vec<String>);

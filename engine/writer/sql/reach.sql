@@ -2,7 +2,7 @@
 --   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate;
 --         using and with_check for a read and a store by a policy
 --   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
---         setting; unlogged; known for nothing
+--         setting; unlogged; catalogue; known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -113,11 +113,11 @@ writes (how, source, kind, target) AS (
     SELECT 'write', ev_class, 'write', refobjid
       FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
      WHERE r.oid >= 16384),
--- The tables with unlogged rows, their own or those of children.
+-- The tables with unlogged rows, their own or those of children. And materialized views, which a peer refreshes later.
 unlogged (relation) AS (
     WITH RECURSIVE up (relation) AS (
         SELECT oid FROM pg_class
-         WHERE relpersistence = 'u' AND relkind = 'r' AND relnamespace <> 'synapse'::regnamespace
+         WHERE (relpersistence = 'u' AND relkind = 'r' OR relkind = 'm') AND relnamespace <> 'synapse'::regnamespace
         UNION SELECT inhparent FROM pg_inherits JOIN up ON inhrelid = relation)
     TABLE up),
 leads (how, name, space, kind, what) AS (
@@ -138,6 +138,17 @@ leads (how, name, space, kind, what) AS (
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
     UNION ALL SELECT 'read', relname, relnamespace, 'unlogged', '' FROM unlogged JOIN pg_class ON oid = relation
+    -- Nor has a peer the positions of sequences, or large objects.
+    UNION ALL
+    SELECT 'read', relname, relnamespace, 'unlogged', '' FROM pg_class
+     WHERE relkind = 'S' AND relpersistence <> 't' AND relnamespace <> 'synapse'::regnamespace
+        OR oid IN ('pg_sequences'::regclass, 'pg_largeobject'::regclass, 'pg_largeobject_metadata'::regclass)
+    UNION ALL
+    SELECT 'call', name, 0, 'unlogged', ''
+      FROM unnest('{pg_sequence_last_value, lo_get, lo_open, lo_export}'::text[]) AS name
+    UNION ALL
+    SELECT 'login', relname, 0, 'catalogue', '' FROM pg_class
+     WHERE relkind = 'r' AND relnamespace = 'pg_catalog'::regnamespace
     -- Whether there is any, under a name that no code can use.
     UNION ALL SELECT 'login', 'any table', 0, 'unlogged', '' WHERE EXISTS (TABLE unlogged)
     UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)

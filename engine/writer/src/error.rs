@@ -69,8 +69,6 @@ pub enum Error {
         "its database was set up by an older version, or for another data directory; hint: synapsed --admin-script"
     )]
     OlderSchema,
-    #[error("refused without --force, because the next writer would lack something: {0}")]
-    WouldStayBehind(String),
     #[error("the copy was overtaken by another, or by a failover")]
     CopyOvertaken,
     #[error("transactions were cut off")]

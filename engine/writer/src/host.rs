@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{Command, State};
+use synapse_engine_context::only_here::only_here;
 use synapse_engine_context::server::Phase;
 use synapse_engine_context::stream::AtQuorum;
 use synapse_engine_failover::quorum::Reached;
@@ -32,7 +33,7 @@ use crate::own_port::OwnPort;
 use crate::positions::Positions;
 use crate::prepared::Prepared;
 use crate::roles::Roles;
-use crate::roles::alike::Profiles;
+use crate::roles::alike::{self, Profiles};
 use crate::sequences::Sequences;
 use crate::unlogged::Unlogged;
 use crate::waits::LockWaits;
@@ -306,6 +307,12 @@ impl Server for FailoverHost {
     async fn take_sequences(&self, epoch: u64) -> Result<(), Error> {
         let taken = self.sequences.take_over(self, epoch).await;
         taken.map_err(|error| failed(format_args!("it cannot take over the sequences: {error}")))
+    }
+
+    async fn lacking_on(&self, to: Origin) -> Result<Vec<String>, Error> {
+        let mut things = only_here(&self.local.shared).await.map_err(failed)?;
+        things.extend(alike::roles_lacking_on(self, to).await.map_err(failed)?);
+        Ok(things)
     }
 
     async fn give_unlogged(&self, to: Origin, epoch: u64, fence: &WriteFence) -> Result<(), Error> {

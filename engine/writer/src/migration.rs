@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use synapse_engine_context::only_here::only_here;
 use synapse_engine_failover::handover::Move;
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_wal_retry::poll;
@@ -41,14 +40,10 @@ pub(crate) struct Job {
     is_index: bool,
 }
 
-/// Returns the move with the time that is left for open transactions. It refuses one that would leave something behind.
+/// Returns the move with the time that is left for open transactions.
 pub(crate) async fn until_ended(host: &FailoverHost, wanted: Move) -> Result<Move, Error> {
     if wanted.force || wanted.to == Some(host.local.shared.me.node) {
         return Ok(wanted);
-    }
-    let things = only_here(&host.local.shared).await?;
-    if !things.is_empty() {
-        return Err(Error::WouldStayBehind(things.join("; ")));
     }
     let began = Instant::now();
     if let Ok(Err(error)) = timeout(wanted.patience, until_unlocked(&host.local)).await {

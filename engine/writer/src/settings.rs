@@ -1,4 +1,4 @@
-//! The settings of a cell's servers follow those of the writer's. `engine/setup/sql/settings.sql` is the server's side.
+//! The settings of all servers follow those of the writer of `main`. `engine/setup/sql/settings.sql` is the server's side.
 //!
 //! The writer puts what its configuration files say into the metadata log, and the other nodes alter theirs to match. So
 //! it does not matter how a setting was changed, or whether a node was down or not yet a member then.
@@ -24,6 +24,8 @@ use plan::{Agreed, Change, Entry, Known, Server};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A value that the server has refused is tried again after this time. An operator may have installed what it lacked.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The name of the settings in the metadata log.
+const NAME: &str = "settings";
 /// pg_cron starts its jobs on each server that has them, unless this is off.
 const RUNS_JOBS: &str = "cron.launch_active_jobs";
 
@@ -78,12 +80,9 @@ impl Settings {
             };
             failures.note(round.await);
             let (states, writes) = (local.membership.states(), local.gates.writer().is_some());
-            let before = states.as_ref().map(|it| stored(local, &it.borrow()));
+            let before = states.as_ref().map(|it| stored(&it.borrow()));
             let is_agreed_anew = async {
-                states?
-                    .wait_for(|state| Some(stored(local, state)) != before)
-                    .await
-                    .ok()?;
+                states?.wait_for(|state| Some(stored(state)) != before).await.ok()?;
                 Some(())
             };
             tokio::select! {
@@ -104,7 +103,7 @@ impl Settings {
         let before = round.server.clone();
         let (has_reloaded, me) = (round.read(local).await?, local.shared.me.to_string());
         let epoch = local.gates.memory.lock().epoch();
-        let epoch = local.gates.writer().map(|_| epoch);
+        let epoch = local.gates.writer().and(local.shared.cell().is_main().then_some(epoch));
         let takes_over = epoch.is_some() && round.epoch != epoch;
         if takes_over {
             round.fresh.extend(round.server.changed_since(&before));
@@ -113,7 +112,7 @@ impl Settings {
             local.membership.catch_up().await?;
             round.is_current = true;
         }
-        let agreed = local.membership.state().and_then(|state| stored(local, &state));
+        let agreed = local.membership.state().and_then(|state| stored(&state));
         let agreed = agreed.map(|text| serde_json::from_str::<Agreed>(&text)).transpose();
         let agreed = agreed.map_err(|error| Error::Unusable(format!("cannot read the cell's settings: {error}")))?;
         if let Some(agreed) = agreed.as_ref().filter(|_| epoch.is_none() || takes_over) {
@@ -144,7 +143,7 @@ impl Settings {
         }
         if let Some(now) = now.filter(|now| Some(now) != agreed.as_ref()) {
             let text = serde_json::to_string(&now).expect("its keys are strings");
-            local.membership.put(&name(local), Some(&text)).await?;
+            local.membership.put(NAME, Some(&text)).await?;
             local.membership.catch_up().await?;
         }
         (round.epoch, round.fresh) = (epoch, BTreeSet::new());
@@ -203,11 +202,6 @@ async fn files(local: &Local) -> Result<BTreeMap<String, Entry>, Error> {
     Ok(files)
 }
 
-/// The name of the cell's settings in the metadata log.
-fn name(local: &Local) -> String {
-    format!("settings/{}", local.shared.cell())
-}
-
-fn stored(local: &Local, state: &synapse_engine_cluster::State) -> Option<String> {
-    state.setting(&name(local)).map(str::to_owned)
+fn stored(state: &synapse_engine_cluster::State) -> Option<String> {
+    state.setting(NAME).map(str::to_owned)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
+use pg_raw_parse::nodes::{CopyStmt, DoStmt, ExplainStmt, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::{Node, StmtList};
 use synapse_shard_sql::{Route, Seed, Text};
@@ -10,7 +10,9 @@ use synapse_shard_sql::{Route, Seed, Text};
 use crate::code::unreplicated;
 use crate::footprints::seed_of;
 use crate::leaves::INTERPRETING;
-use crate::{Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict, control};
+use crate::{
+    Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Suspicion, Unreplicated, Use, Verdict, control,
+};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -32,6 +34,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             controls: Vec::new(),
             takes_lock: false,
             writes_later: false,
+            commits_rows: false,
             literals_matter: false,
         };
         let mut judge = Judge {
@@ -48,6 +51,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             .map(|node| judge.statement_after(&mut resets, node))
             .reduce(followed_by);
         judge.verdict.effect = effect.unwrap_or(Effect::Local);
+        judge.verdict.commits_rows &= matches!(effect, Some(Effect::Utility | Effect::Unknown));
         // `ALTER SEQUENCE`, `ALTER TABLE` and `TRUNCATE` have this word.
         if judge.code.has(Leaves::UNEXAMINED)
             && text.to_ascii_lowercase().contains("restart")
@@ -89,6 +93,7 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
         controls: Vec::new(),
         takes_lock: false,
         writes_later: false,
+        commits_rows: true,
         literals_matter: true,
     }
 }
@@ -152,6 +157,11 @@ impl Judge<'_> {
     fn statement_after(&mut self, resets: &mut Vec<SessionEffect>, node: Node<'_>) -> Effect {
         let before = self.verdict.session_effects.len();
         let effect = self.statement(node);
+        let is_utility_with_rows = matches!(
+            node,
+            Node::CallStmt(_) | Node::DoStmt(_) | Node::CopyStmt(_) | Node::ExecuteStmt(_)
+        );
+        self.verdict.commits_rows |= effect == Effect::Write || is_utility_with_rows;
         self.controls(control::of(node));
         let own = &self.verdict.session_effects[before..];
         if matches!(node, Node::VariableSetStmt(_) | Node::TransactionStmt(_)) {
@@ -196,7 +206,7 @@ impl Judge<'_> {
                 self.verdict.takes_lock |= statement.mode >= SHARE_LOCK;
                 Effect::Local
             }
-            Node::ListenStmt(_) => self.leaves([SessionEffect::Pins], Effect::Local),
+            Node::ListenStmt(_) => self.leaves([SessionEffect::Signals, SessionEffect::Pins], Effect::Local),
             Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::PrepareStmt(statement) => self.prepares(statement.query()),
             Node::DeallocateStmt(statement) => {
@@ -228,12 +238,12 @@ impl Judge<'_> {
             Node::DoStmt(block) => self.block(block),
             Node::CallStmt(call) => self.around(call.funccall().map_or(Node::None, Node::FuncCall)),
             Node::CopyStmt(copy) => self.copy(copy),
-            Node::ExplainStmt(explain) => self.statement(explain.query()).max(Effect::Local),
+            Node::ExplainStmt(explain) => self.explain(explain),
             Node::ExecuteStmt(execute) => {
                 self.code |= Leaves::UNEXAMINED | Leaves::DRAWS;
                 self.around(Node::NodeList(execute.params()))
             }
-            Node::NotifyStmt(_) => Effect::Write,
+            Node::NotifyStmt(_) => self.leaves([SessionEffect::Signals], Effect::Write),
             // The statements before these have named the code that they run.
             Node::FetchStmt(_) | Node::ConstraintsSetStmt(_) => Effect::Utility,
             _ if is_about_roles(node) => {
@@ -242,6 +252,12 @@ impl Judge<'_> {
             }
             _ => self.utility(node),
         }
+    }
+
+    fn explain(&mut self, explain: &ExplainStmt) -> Effect {
+        let effect = self.statement(explain.query()).max(Effect::Local);
+        let unseen = SessionEffect::Unreplicated(Unreplicated::ExplainedTable);
+        self.leaves(creates_table(explain).then_some(unseen), effect)
     }
 
     /// Any of these can run code: an event trigger, a default, an index expression, the triggers of a cascade.
@@ -277,7 +293,13 @@ impl Judge<'_> {
                 self.code |= Leaves::CHANGES_ROLES;
                 Effect::Utility
             }
-            Node::CreateSubscriptionStmt(_) => self.leaves([SessionEffect::CreatesSubscription], Effect::Utility),
+            Node::CreateSubscriptionStmt(_) => self.leaves(
+                [SessionEffect::Unreplicated(Unreplicated::Subscription)],
+                Effect::Utility,
+            ),
+            Node::CreateTableSpaceStmt(_) => {
+                self.leaves([SessionEffect::Unreplicated(Unreplicated::Tablespace)], Effect::Utility)
+            }
             Node::DropStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Utility),
             Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
                 self.leaves([SessionEffect::Maintenance], Effect::Utility)
@@ -369,14 +391,33 @@ impl Judge<'_> {
     }
 
     pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) -> Effect {
-        let is_temporary = |relation: &RangeVar| {
-            relation.relpersistence.to_ne_bytes() == *b"t" || relation.schemaname() == Some("pg_temp")
-        };
         self.leaves(
             relation.is_some_and(is_temporary).then_some(SessionEffect::Pins),
             Effect::Utility,
         )
     }
+}
+
+fn is_temporary(relation: &RangeVar) -> bool {
+    relation.relpersistence.to_ne_bytes() == *b"t" || relation.schemaname() == Some("pg_temp")
+}
+
+/// Whether it has the option `ANALYZE`, and a statement that creates a lasting relation.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+fn creates_table(explain: &ExplainStmt) -> bool {
+    let into = match explain.query() {
+        Node::CreateTableAsStmt(table) => table.into(),
+        Node::SelectStmt(select) => select.into_clause(),
+        _ => None,
+    };
+    let runs = explain
+        .options()
+        .iter()
+        .any(|option| option.defname() == Some("analyze"));
+    runs && into.and_then(|into| into.rel()).is_some_and(|it| !is_temporary(it))
 }
 
 /// Whether a statement changes only roles or a database. It fires no event trigger, and runs no code.

@@ -86,10 +86,12 @@ impl Leaves {
     pub(crate) const SETS_LOCALLY: Self = Leaves(1 << 18);
     /// The code may change a setting whose name is computed, for its transaction.
     pub(crate) const SETS_UNNAMED: Self = Leaves(1 << 19 | Self::SETS_LOCALLY.0);
-    /// It uses an unlogged table, whose rows only the writer has.
+    /// It uses what only the writer has up to date: an unlogged table, a materialized view, a sequence, a large object.
     pub const UNLOGGED: Self = Leaves(1 << 20);
     /// It creates a replication slot.
     pub(crate) const CREATES_SLOT: Self = Leaves(1 << 21);
+    /// The name is that of a system catalogue.
+    pub const CATALOGUE: Self = Leaves(1 << 22);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {

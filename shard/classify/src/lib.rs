@@ -39,7 +39,7 @@ pub use forwarding::Forwardable;
 pub use leaves::Leaves;
 pub use proofs::{Input, Routine};
 pub use reach::{Reach, Use};
-pub use verdict::{Control, Effect, SessionEffect, Suspicion, Verdict};
+pub use verdict::{Control, Effect, SessionEffect, Suspicion, Unreplicated, Verdict};
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use synapse_shard_sql::tree::{function_name, type_name};
 use crate::catalog::SYSTEM_COLUMNS;
 use crate::judge::Judge;
 use crate::lookup::Lookup;
-use crate::{Control, Effect, Function, Leaves, SessionEffect, Use};
+use crate::{Control, Effect, Function, Leaves, SessionEffect, Unreplicated, Use};
 
 /// Volatile functions of PostgreSQL that change nothing.
 const HARMLESS: [&str; 7] = [
@@ -126,6 +126,16 @@ impl Judge<'_> {
                 self.uses(Use::Read, name);
             }
         }
+        let is_catalogue = |target: &&RangeVar| {
+            let leaves = target.relname().and_then(|name| self.catalog.leaves(Use::Login, name));
+            target.schemaname().is_none_or(|it| it == "pg_catalog")
+                && leaves.is_some_and(|it| it.has(Leaves::CATALOGUE))
+        };
+        if named.written.iter().any(is_catalogue) {
+            self.verdict
+                .session_effects
+                .push(SessionEffect::Unreplicated(Unreplicated::Catalogue));
+        }
         for name in named.written.iter().filter_map(|target| target.relname()) {
             // An `UPDATE` of a table with a serial column draws nothing.
             if named.uses_defaults || self.catalog.leaves(Use::Write, name) != Some(Leaves::DRAWS) {
@@ -176,6 +186,7 @@ impl Judge<'_> {
         match (name, self.catalog.functions.get(name)) {
             ("set_config", _) => self.set_config(call, setting(call)),
             ("pg_export_snapshot", _) => self.leaves([SessionEffect::SharesSnapshot], Effect::Local),
+            ("pg_notify", _) => self.leaves([SessionEffect::Signals], Effect::Write),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
             _ if is_advisory && name.contains("_xact_") => Effect::Local,
             _ if is_advisory && name.contains("_unlock") => {
@@ -187,7 +198,7 @@ impl Judge<'_> {
             (_, Some(Function::Stable)) => Effect::Read,
             (_, Some(Function::BuiltIn)) if HARMLESS.contains(&name) => Effect::Read,
             // No rollback undoes `pg_terminate_backend`.
-            (_, Some(Function::BuiltIn)) if of_node && name != "pg_notify" => Effect::Utility,
+            (_, Some(Function::BuiltIn)) if of_node => Effect::Utility,
             (_, Some(Function::BuiltIn)) => Effect::Write,
             (_, None) => self.leaves([SessionEffect::Taint], Effect::Write),
         }

@@ -70,9 +70,11 @@ pub enum SessionEffect {
     SharesSnapshot,
     /// The statement may create a logical replication slot.
     CreatesSlot,
-    /// `CREATE SUBSCRIPTION`.
-    CreatesSubscription,
-    /// The statement uses an unlogged table.
+    /// The statement does something that would stay on its server.
+    Unreplicated(Unreplicated),
+    /// `LISTEN`, `NOTIFY` or `pg_notify`.
+    Signals,
+    /// The statement uses what only the writer's server has up to date, like an unlogged table.
     ReadsUnlogged,
     /// It has dynamic SQL that could, or the name of a table that may be a new one.
     MayReadUnlogged,
@@ -112,6 +114,19 @@ pub enum SessionEffect {
     PinsForGood,
     /// The statement was not parsed. Only the server's command tags tell what it did.
     Unparsed,
+}
+
+/// A statement that no replication sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreplicated {
+    /// `CREATE SUBSCRIPTION`.
+    Subscription,
+    /// `CREATE TABLESPACE`.
+    Tablespace,
+    /// `EXPLAIN ANALYZE` of a statement that creates a table. No event trigger fires for it.
+    ExplainedTable,
+    /// A write of a system catalogue.
+    Catalogue,
 }
 
 /// What a statement does to its transaction that concerns all of its cells.
@@ -171,6 +186,8 @@ pub struct Verdict {
     pub takes_lock: bool,
     /// Whether it declares a cursor whose query may write. That happens only when the rows are fetched.
     pub writes_later: bool,
+    /// Whether it may write rows, and commit them by itself if no transaction block is open.
+    pub commits_rows: bool,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
 }

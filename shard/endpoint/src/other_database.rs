@@ -19,6 +19,13 @@ use crate::session::read_only;
 use crate::startup::Startup;
 use crate::{Endpoint, lock};
 
+/// Whether the session's database is neither declared local nor a cluster of its own. Tools like `createdb` need a template,
+/// or `postgres`, which passes while it has no tables.
+const IS_UNDECLARED: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SELECT FROM pg_database d WHERE datname = current_database() \
+    AND coalesce(shobj_description(oid, 'pg_database'), '') NOT LIKE '%synapse: not replicated%' \
+    AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE datoid = d.oid AND slot_name ~ '^synapse_') AND NOT datistemplate \
+    AND (datname <> 'postgres' OR EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r' AND relpersistence <> 't'))";
+
 /// Passes bytes on until either side ends, or another node is the writer.
 pub(crate) async fn run(
     endpoint: &Endpoint,
@@ -38,6 +45,12 @@ pub(crate) async fn run(
         let slot = endpoint.slot(node.origin.node).await;
         let mut server = open(&node, client, &startup, key).await?;
         server.slot = slot;
+        let may_write = !startup.replicates && client.who.port == Access::Write;
+        let is_in_doubt =
+            node.has_peers.load(Ordering::Relaxed) && !endpoint.config().is_local_database(&startup.database);
+        if may_write && is_in_doubt && server.finds(IS_UNDECLARED).await? {
+            return Err(undeclared(&startup.database).into());
+        }
         Ok::<_, Error>((node, server))
     });
     let late = |_| {
@@ -66,6 +79,19 @@ pub(crate) async fn run(
         () = node.gone.cancelled() => {}
     }
     Ok(())
+}
+
+/// The law **nothing exists on one server alone**.
+fn undeclared(database: &str) -> Problem {
+    Problem::new(
+        "0A000",
+        format!("this cluster does not replicate the database \"{database}\""),
+    )
+    .detail("What you write there would be gone after a change of the writer.")
+    .hint(
+        "Adopt it as a cluster of its own. To accept the loss, as for tests, name it in [endpoint] local-databases, \
+             or run COMMENT ON DATABASE name IS 'synapse: not replicated'.",
+    )
 }
 
 async fn open(

@@ -27,6 +27,8 @@ pub struct Backend {
     pub reported: Settings,
     /// Whether its commits ask to be provisional.
     pub provisional: bool,
+    /// Whether a trigger on the server does that for the present transaction.
+    pub(crate) marks_commits: bool,
     /// Whether its node is one of several.
     pub has_peers: bool,
     /// Whether its node reserves the numbers of sequences.

@@ -2,7 +2,7 @@
 
 use synapse_shard_classify::Effect;
 
-use crate::backend::Answer;
+use crate::backend::{Answer, InternalQuery};
 use crate::state::Status;
 use crate::wire::Response;
 use crate::{Binding, Sent, Stalled, kept, one_node};
@@ -95,6 +95,29 @@ pub fn runs(binding: &mut Binding<'_>, effect: Effect) -> Sent {
     Ok(())
 }
 
+/// The next statement may commit rows by itself, where no commit id can be asked for. So a trigger makes its commits
+/// provisional (`engine/setup/sql/one_writer.sql`). Otherwise they could arrive after a failover, over later rows.
+pub(crate) fn leave_marks_to_server(binding: &mut Binding<'_>) -> Sent {
+    let backend = &binding.backend;
+    if !backend.provisional || backend.marks_commits || !binding.relay.exchange.is_outside_transaction() {
+        return Ok(());
+    }
+    binding.drain()?;
+    binding.backend.marks_commits = true;
+    let sql = "SET synapse.port = 'self-committing'";
+    binding.backend.internal_query(InternalQuery::Restore, sql);
+    Err(Stalled)
+}
+
+/// The connection has no transaction open.
+pub(crate) fn take_marks_back(binding: &mut Binding<'_>) {
+    if std::mem::take(&mut binding.backend.marks_commits) {
+        binding
+            .backend
+            .internal_query(InternalQuery::Restore, "RESET synapse.port");
+    }
+}
+
 fn ends_block(binding: &mut Binding<'_>) {
     (binding.relay.transaction.wrote, binding.relay.exchange.block) = (false, Status::Idle);
 }
@@ -131,7 +154,12 @@ pub fn calls(binding: &Binding<'_>) -> String {
         (true, false) => ", synapse.provisional(false)",
         (true, true) => ", synapse.provisional(true)",
     };
-    [provisional, binding.relay.with_commit].concat()
+    // The trigger must not mark a commit that the answer calls unmarked.
+    let port = match binding.backend.marks_commits {
+        true => ", pg_catalog.set_config('synapse.port', 'writer', true) IS NULL",
+        false => "",
+    };
+    [provisional, binding.relay.with_commit, port].concat()
 }
 
 /// The law **same answers**.

@@ -8,8 +8,7 @@ use crate::settings::ROLES;
 use crate::settle::Change;
 use crate::state::{Outcome, QuorumWait};
 use crate::{
-    Binding, Problem, Sent, Settings, Stalled, defaults, handover, inspect, kept, one_node, sequences, statements,
-    vouch,
+    Binding, Sent, Settings, Stalled, commit, defaults, handover, inspect, kept, one_node, sequences, statements, vouch,
 };
 
 /// How the command tags of schema changes begin.
@@ -57,7 +56,8 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::ChangesRoles
             | SessionEffect::WritesLargeObject
             | SessionEffect::CreatesSlot
-            | SessionEffect::CreatesSubscription
+            | SessionEffect::Unreplicated(_)
+            | SessionEffect::Signals
             | SessionEffect::ReadsUnlogged
             | SessionEffect::MayReadUnlogged
             | SessionEffect::SharesSnapshot => {}
@@ -92,10 +92,6 @@ pub fn completed(binding: &mut Binding<'_>, tag: &[u8]) {
     let session_effects = &mut relay.exchange.session_effects;
     match tag {
         b"COMMIT" | b"SAVEPOINT" | b"PREPARE TRANSACTION" => relay.exchange.outcome = Outcome::PartKept,
-        b"LISTEN" if backend.is_reader() => {
-            let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
-            relay.warn(&problem.hint("Listen on the writer port."));
-        }
         b"ROLLBACK" => relay.transaction.undone = true,
         b"SET" | b"RESET" | b"LOAD" if session_effects.contains(&SessionEffect::Unparsed) => backend.pin = Pin::Lasting,
         b"DEALLOCATE ALL" | b"DISCARD ALL" => {
@@ -182,7 +178,8 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::WritesLargeObject
             | SessionEffect::SharesSnapshot
             | SessionEffect::CreatesSlot
-            | SessionEffect::CreatesSubscription
+            | SessionEffect::Unreplicated(_)
+            | SessionEffect::Signals
             | SessionEffect::ReadsUnlogged
             | SessionEffect::MayReadUnlogged
             | SessionEffect::Deallocate(_)
@@ -218,13 +215,18 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
     if verdict.session_effects.contains(&SessionEffect::Maintenance) {
         return begin_maintenance(binding);
     }
+    if verdict.commits_rows && verdict.route.is_none() {
+        commit::leave_marks_to_server(binding)?;
+    }
     for session_effect in &verdict.session_effects {
         if *session_effect == SessionEffect::WritesLargeObject {
             one_node::refuse_large_object(binding)?;
         } else if *session_effect == SessionEffect::CreatesSlot {
             one_node::refuse_slot(binding)?;
-        } else if *session_effect == SessionEffect::CreatesSubscription {
-            one_node::refuse_subscription(binding)?;
+        } else if let SessionEffect::Unreplicated(what) = session_effect {
+            one_node::refuse_unreplicated(binding, *what)?;
+        } else if *session_effect == SessionEffect::Signals {
+            one_node::refuse_signals_of_readers(binding)?;
         } else if *session_effect == SessionEffect::ChangesRoles {
             one_node::watch_roles(binding)?;
         } else if *session_effect == SessionEffect::ListsStatements {

@@ -1,5 +1,7 @@
 //! Statements whose effect stays on one server by itself. It is sent on, refused, or brought to the writer.
 
+use synapse_shard_classify::Unreplicated;
+
 use crate::backend::InternalQuery;
 use crate::commit::Commit;
 use crate::state::Status;
@@ -110,12 +112,35 @@ pub(crate) fn refuse_slot(binding: &mut Binding<'_>) -> Sent {
     )
 }
 
-pub(crate) fn refuse_subscription(binding: &mut Binding<'_>) -> Sent {
-    refuse_with_peers(
-        binding,
-        "a subscription cannot be created",
-        "To move a database in, use synapsed adopt --from. For one that depends on its node, use that server's own port.",
-    )
+pub(crate) fn refuse_unreplicated(binding: &mut Binding<'_>, statement: Unreplicated) -> Sent {
+    let (what, way_out) = match statement {
+        Unreplicated::Subscription => (
+            "a subscription cannot be created",
+            "To move a database in, use synapsed adopt --from. For one that depends on its node, use that server's own port.",
+        ),
+        Unreplicated::Tablespace => (
+            "a tablespace cannot be created",
+            "Create it on each server's own port. Then tables can use it.",
+        ),
+        Unreplicated::ExplainedTable => (
+            "EXPLAIN ANALYZE cannot create a table",
+            "Explain its query alone, or create a temporary table.",
+        ),
+        Unreplicated::Catalogue => (
+            "a system catalogue cannot be written",
+            "Use DDL, or run the statement on each server's own port.",
+        ),
+    };
+    refuse_with_peers(binding, what, way_out)
+}
+
+/// As on a standby. A notification stays on its server.
+pub(crate) fn refuse_signals_of_readers(binding: &mut Binding<'_>) -> Sent {
+    if !binding.backend.is_reader() {
+        return Ok(());
+    }
+    let problem = Problem::new("25006", "cannot execute LISTEN or NOTIFY on the reader port");
+    binding.refuse_statement(problem.hint("Use the writer port."))
 }
 
 fn refuse_with_peers(binding: &mut Binding<'_>, what: &str, way_out: &'static str) -> Sent {
@@ -139,7 +164,7 @@ pub(crate) fn read_on_writer(binding: &mut Binding<'_>) -> Sent {
     binding.start_over()
 }
 
-/// Any other node would answer that the table is empty.
+/// Any other node would answer that the table is empty, or with older contents.
 pub(crate) fn read_unlogged(binding: &mut Binding<'_>) -> Sent {
     read_on_writer(binding)?;
     if !binding.backend.is_reader() || binding.relay.transaction.reads_on_writer {
@@ -148,9 +173,9 @@ pub(crate) fn read_unlogged(binding: &mut Binding<'_>) -> Sent {
     binding.refuse_statement(
         Problem::new(
             "0A000",
-            "this transaction of the reader port cannot read an unlogged table",
+            "this transaction of the reader port cannot read an unlogged table, a materialized view, a sequence or a large object",
         )
-        .detail("Only the writer has its rows, and the transaction cannot begin again there.")
-        .hint("Read the table first in its transaction, or use the writer port."),
+        .detail("Only the writer has it up to date, and the transaction cannot begin again there.")
+        .hint("Read it first in its transaction, or use the writer port."),
     )
 }

@@ -339,7 +339,10 @@ impl Binding<'_> {
         guard: impl FnOnce(&mut Binding<'_>) -> Option<Guard<'g>>,
     ) -> Sent {
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
-        if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.session_effects.is_empty()) {
+        if let Some(verdict) = verdict
+            .as_ref()
+            .filter(|it| !it.session_effects.is_empty() || it.commits_rows)
+        {
             effects::provide_for(self, verdict)?;
             let definition = self
                 .relay

@@ -4,7 +4,7 @@
 //! `SET LOCAL` need no imitation.
 
 use crate::backend::{InternalQuery, Pin};
-use crate::commit::Commit;
+use crate::commit::{self, Commit};
 use crate::one_node::RoleWatch;
 use crate::settings::{NOT_KEPT, ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
 use crate::state::{Phase, QuorumWait, Status};
@@ -38,6 +38,8 @@ pub(crate) fn ready(binding: &mut Binding<'_>, status: Status) {
     }
     if status == Status::InBlock {
         defaults::restore(binding);
+    } else if status == Status::Idle {
+        commit::take_marks_back(binding);
     }
     effects::end_maintenance(binding);
     effects::note_changes(binding);

@@ -17,6 +17,12 @@ const COLLATE_BACK: &str = "UPDATE pg_database SET datcollate = 'C.UTF-8', datct
 #[tokio::test]
 async fn a_cell_that_computes_otherwise_is_not_added_and_later_gets_the_defaults_of_main() {
     let mut cluster = start_cells(&[Server::Own], &[Server::Eighteen], "failover-after = '1m'").await;
+    // The other settings follow those of `main`.
+    let declared = |text: &str| format!("{text}\n[replication]\nlocal-settings = ['timezone', 'datestyle']\n");
+    cluster.reconfigure("b1", declared).await;
+    cluster.reload_with("n1", &["SET lock_timeout = '7min'"]).await;
+    cluster.until_value("b1", "SHOW lock_timeout", "7min").await;
+    cluster.writer_of(&["b1"]).await;
     is_refused_until_it_is_alike(&cluster).await;
     cluster.add_cell("b1").await;
     let mut client = cluster.client("n1").await;

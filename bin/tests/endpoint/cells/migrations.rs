@@ -206,6 +206,7 @@ async fn migrations_and_parts_outlive_crashes_triggers_and_hung_sessions() {
 
     // The stored part has the rows as they were made.
     let triggers = "CREATE FUNCTION spoil() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'it has fired'; END $$;
+        COMMENT ON FUNCTION spoil IS 'synapse: fires on each node';
         CREATE TRIGGER spoil BEFORE INSERT OR DELETE ON accounts FOR EACH ROW EXECUTE FUNCTION spoil();
         ALTER TABLE accounts ENABLE ALWAYS TRIGGER spoil";
     cluster.sql_all(triggers).await;

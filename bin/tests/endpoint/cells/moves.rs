@@ -99,8 +99,9 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     let plan = cluster.ctl("n1", &["shard", "move", &shard, "--to", "b"]).await;
     has(&plan, "exit 5: ");
     let mut all = cluster.client("n1").await;
-    let always =
-        "CREATE TRIGGER keep BEFORE DELETE ON s FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+    let always = "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        COMMENT ON FUNCTION keep IS 'synapse: fires on each node';
+        CREATE TRIGGER keep BEFORE DELETE ON s FOR EACH ROW EXECUTE FUNCTION keep();
         ALTER TABLE s ENABLE ALWAYS TRIGGER keep";
     all.value(always).await;
     has(

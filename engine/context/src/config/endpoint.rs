@@ -87,6 +87,8 @@ pub struct EndpointSection {
     pub proxy_from: Vec<Network>,
     /// Whether superusers may sign in from other machines.
     pub superusers: bool,
+    /// Other databases of the server that may stay on one node. A `*` stands for any characters.
+    pub local_databases: Vec<String>,
     /// Whether this node takes the passwords of ordinary roles from the writer.
     pub follow_passwords: bool,
     /// The certificate for clients, with its chain.
@@ -200,6 +202,7 @@ impl Default for EndpointSection {
             read_your_writes: true,
             auth: Auth::Scram,
             superusers: false,
+            local_databases: Vec::new(),
             follow_passwords: true,
             certificate: None,
             key: None,
@@ -210,6 +213,14 @@ impl Default for EndpointSection {
 }
 
 impl EndpointSection {
+    /// Whether `local-databases` names this one.
+    #[must_use]
+    pub fn is_local_database(&self, name: &str) -> bool {
+        self.local_databases
+            .iter()
+            .any(|it| synapse_engine_setup::fits(it, name))
+    }
+
     /// That of a node which does not say.
     pub const PRIORITY: u16 = 100;
 

@@ -111,6 +111,13 @@ pub(crate) struct Drained {
 /// Has a member refuse writes, and waits until all others have everything.
 pub(crate) async fn drain(daemon: Arc<Daemon>, DrainRequest { node }: DrainRequest) -> Result<Json<Drained>, Failure> {
     let shared = &daemon.shared;
+    if daemon
+        .membership
+        .writer_of(shared.cell())
+        .is_some_and(|it| it.node == node)
+    {
+        super::only_here::refuse(&daemon, [node].into(), "the next writer would lack something").await?;
+    }
     Arc::clone(&daemon.membership).drain(node, true).await?;
     // The node does this by itself soon, and the answer says when it has.
     let refuses = ask_one(shared, node, Request::Writes { allowed: false }).await;

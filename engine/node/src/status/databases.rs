@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use synapse_engine_context::error::Error;
+use synapse_engine_context::only_here::other_databases;
+use synapse_engine_context::shared::Shared;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -10,18 +12,17 @@ use tokio_postgres::Client;
 const FRESH: Duration = Duration::from_secs(30);
 /// The schema of version 0.2.0 lacks the function.
 const IS_KNOWN: &str = "SELECT WHERE pg_catalog.to_regproc('synapse.other_databases') IS NOT NULL";
-const NAMES: &str =
-    "SELECT pg_catalog.string_agg(pg_catalog.quote_ident(it), ', ') FROM synapse.other_databases() AS it";
 
 /// Their names, and when they were read.
 #[derive(Debug, Default)]
 pub(super) struct OtherDatabases(Option<(Instant, Option<String>)>);
 
 impl OtherDatabases {
-    pub(super) async fn warning(&mut self, client: &Client) -> Result<Option<String>, Error> {
+    pub(super) async fn warning(&mut self, shared: &Shared, client: &Client) -> Result<Option<String>, Error> {
         let is_old = self.0.as_ref().is_none_or(|(at, _)| at.elapsed() > FRESH);
         if is_old && client.query_opt(IS_KNOWN, &[]).await?.is_some() {
-            self.0 = Some((Instant::now(), client.query_one(NAMES, &[]).await?.try_get(0)?));
+            let (names, _) = other_databases(shared, client).await?;
+            self.0 = Some((Instant::now(), (!names.is_empty()).then(|| names.join(", "))));
         }
         Ok(self.0.as_ref().and_then(|(_, names)| names.as_ref()).map(|names| {
             format!(

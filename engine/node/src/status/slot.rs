@@ -151,7 +151,7 @@ async fn look(
             .into_iter()
             .map(str::to_owned),
     );
-    advice.extend(databases.warning(&connected).await?);
+    advice.extend(databases.warning(shared, &connected).await?);
     advice.extend(consumers(&connected).await?);
     let full_disk = tablespaces.problem(&connected).await?;
     *client = Some(connected);

@@ -298,6 +298,11 @@ BEGIN
                                    'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.admit_write(NULL), synapse.refuse_nested();
+    IF s.shape ~ ' enable (always|replica) trigger ' AND (SELECT has_peers FROM synapse.one_writer) THEN
+        PERFORM synapse.refuse_ddl(format('trigger %I would fire again on the other nodes', name),
+                                   overlay(way_out PLACING 'U' FROM 1) || '.')
+           FROM synapse.triggers_on_peers() WHERE relation = v_table;
+    END IF;
     PERFORM synapse.refuse_hashed_enum(objid) FROM pg_event_trigger_ddl_commands()
       WHERE s.shape ~ ' hash ' AND command_tag = 'CREATE TABLE';
     v_body := jsonb_set(v_body, '{settings}',

@@ -50,7 +50,7 @@ BEGIN
                              pg_event_trigger_table_rewrite_oid()::regclass;
             END IF;
         ELSIF v_reason & 1 = 1 THEN
-            RAISE WARNING 'synapse: the other nodes get no further changes of %, and a change of the writer empties it',
+            RAISE WARNING 'synapse: the other nodes get no further changes of %, and a failover empties it',
                           pg_event_trigger_table_rewrite_oid()::regclass
                 USING HINT = 'SET LOGGED sends the rows again. Do that before you add a constraint.';
         END IF;

@@ -344,6 +344,10 @@ impl Server for Daemon {
         Ok(())
     }
 
+    async fn lacking_on(&self, _: Origin) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
     async fn discard_outdated(&self, _: u64) -> Result<(), Error> {
         Ok(())
     }

@@ -89,7 +89,10 @@ async fn take_back(
     seen: &Undo,
 ) -> Option<()> {
     let opening = cluster.world().opening(node, void)?;
-    let locks = seen.tables.keys().map(|id| Statement::LockTable { table: table_of(*id) });
+    let locks = seen
+        .tables
+        .keys()
+        .map(|id| Statement::LockTable { table: table_of(*id) });
     for statement in opening.into_iter().chain(locks) {
         cluster.execute(node, session, statement).await.ok()?;
     }
@@ -253,7 +256,10 @@ impl World {
 
     /// The void commits of a term, and how to undo them, in one to three slices.
     fn tail(&mut self, node: usize, epoch: u64, end: Lsn) -> (Vec<TxnId>, Vec<Undo>) {
-        let (n, count) = (&mut self.nodes[node], [1, 2, 3][usize::from(end.0.to_le_bytes()[0]) % 3]);
+        let (n, count) = (
+            &mut self.nodes[node],
+            [1, 2, 3][usize::from(end.0.to_le_bytes()[0]) % 3],
+        );
         let mut undo = Vec::from_iter((0..count).map(|index| Undo::new(Slice { index, count })));
         let (origin, mut void) = (n.origin, Vec::new());
         n.daemon

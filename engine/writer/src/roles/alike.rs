@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::DISK_TIMEOUT;
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{NodeId, Origin};
 use synapse_shard_control::Appended;
 use synapse_wal_retry::Failures;
 use tokio::time::{sleep, timeout};
@@ -66,6 +66,26 @@ impl Profiles {
     }
 }
 
+/// How the roles of a successor differ from those here. A difference that the next look does not show was on its way.
+pub(crate) async fn roles_lacking_on(host: &FailoverHost, to: Origin) -> Result<Vec<String>, Error> {
+    let mut lasting: Option<Vec<String>> = None;
+    for _ in 0..2 {
+        let own = profile(&host.local).await?;
+        let caught_up = PeerRequest::CatchUp(host.positions.committed().await?);
+        host.ask::<()>(to, &caught_up, DISK_TIMEOUT)
+            .await
+            .map_err(Error::Protocol)?;
+        let theirs = host.ask(to, &PeerRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
+        let theirs: Option<Profile> = theirs.map_err(Error::Protocol)?;
+        let mut found = theirs.map_or_else(Vec::new, |theirs| own.other_roles(to.node, &theirs));
+        found.retain(|it| lasting.as_ref().is_none_or(|before| before.contains(it)));
+        if lasting.insert(found).is_empty() {
+            break;
+        }
+    }
+    Ok(lasting.unwrap_or_default())
+}
+
 pub(crate) async fn own_unless(local: &Local, known: u64) -> Result<Option<Profile>, Error> {
     if !local.has_endpoint() {
         return Ok(None);
@@ -112,6 +132,10 @@ impl Profile {
                 "[endpoint] {key} is {own} here and {theirs} on {node}; hint: give all nodes the same value"
             ))
         });
+        keys.chain(self.other_roles(node, other)).collect()
+    }
+
+    fn other_roles(&self, node: NodeId, other: &Profile) -> Vec<String> {
         let lacking: Vec<&str> = self.roles.difference(&other.roles).map(String::as_str).collect();
         let roles = lacking.chunks(NAMED_MAX).next().map(|named| {
             format!(
@@ -129,6 +153,6 @@ impl Profile {
                 named.join(", ")
             )
         });
-        keys.chain(roles).chain(rights).collect()
+        roles.into_iter().chain(rights).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Applies the server's `pg_hba.conf` to the clients of endpoints, whose addresses the server never sees.
 
+mod agreed;
 mod loaded;
 mod rule;
 mod verdict;
@@ -18,9 +19,9 @@ use synapse_wal_retry::Failures;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use crate::digest::digest;
 use crate::error::Error;
 use crate::local::Local;
+use agreed::Agreed;
 use loaded::{IS_LOCAL_ONLY, Load, Loaded};
 
 /// A reload fires no event, and the files may change again after it.
@@ -35,6 +36,7 @@ const NO_RIGHT: &str = "cannot be read by the daemon; hint: run the script of `s
 #[derive(Debug, Default)]
 pub(crate) struct Hba {
     loaded: tokio::sync::Mutex<Option<Arc<Loaded>>>,
+    agreed: agreed::Cache,
     report: Mutex<HbaReport>,
 }
 
@@ -46,7 +48,7 @@ impl Hba {
     pub(crate) async fn watch(&self, local: &Local) {
         let mut failures = Failures::to("read pg_hba.conf").if_lasting();
         loop {
-            failures.note(self.current(local).await);
+            failures.note(self.share(local).await);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -54,6 +56,9 @@ impl Hba {
     /// A reload counts at once, because each login asks for it.
     pub(crate) async fn admit(&self, local: &Local, applicant: Applicant, address: IpAddr) -> Result<Admission, Error> {
         let loaded = self.current(local).await?;
+        if let Some(agreed) = self.instead_of(local, &loaded) {
+            return verdict::of(local, (&agreed.rules, agreed.by), applicant, address).await;
+        }
         let Some(rules) = &loaded.rules else {
             let (node, trouble) = (local.shared.me.node, loaded.trouble.as_deref().unwrap_or_default());
             return Ok(Admission::Refused {
@@ -64,25 +69,64 @@ impl Hba {
                 ),
             });
         };
-        verdict::of(local, rules, applicant, address).await
+        verdict::of(local, (rules, local.shared.me.node), applicant, address).await
+    }
+
+    /// The cell's rules, if they count in place of this server's. Endpoints are told which do.
+    fn instead_of(&self, local: &Local, loaded: &Loaded) -> Option<Arc<Agreed>> {
+        let agreed = self.agreed.get(local).filter(|agreed| agreed.overrules(loaded));
+        *self.report.lock().expect(UNPOISONED) = match &agreed {
+            Some(agreed) => agreed.report(),
+            None => HbaReport {
+                digest: loaded.digest(),
+                is_local_only: loaded.is_local_only,
+                trouble: loaded.trouble.clone(),
+            },
+        };
+        agreed
+    }
+
+    /// Makes the writer's rules those of the cell, unless they are older.
+    async fn share(&self, local: &Local) -> Result<(), Error> {
+        let loaded = self.current(local).await?;
+        let is_new = self.agreed.get(local).map(|agreed| agreed.digest) != loaded.digest();
+        let counts = self.instead_of(local, &loaded).is_none() && local.gates.writer().is_some();
+        match loaded.rules.as_ref().filter(|_| counts && is_new) {
+            Some(rules) => agreed::put(local, rules, loaded.is_local_only).await,
+            None => Ok(()),
+        }
     }
 
     async fn current(&self, local: &Local) -> Result<Arc<Loaded>, Error> {
         let session = local.session().await?;
         let load = Load::read(&session).await?;
         let mut known = self.loaded.lock().await;
-        if let Some(loaded) = known.as_ref().filter(|it| it.load == load) {
+        let agreed = self.agreed.get(local).map(|agreed| agreed.digest);
+        let is_noted = |it: &Loaded| it.follows == agreed || agreed.is_none() || it.digest() != agreed;
+        if let Some(loaded) = known.as_ref().filter(|it| it.load == load && is_noted(it)) {
             return Ok(Arc::clone(loaded));
         }
         // Another login may have seen a later one meanwhile.
         let load = Load::read(&session).await?;
         let last = known.as_deref().cloned().or_else(|| kept(local));
+        let (before, follows) = (
+            last.as_ref().map(Loaded::digest),
+            last.as_ref().and_then(|it| it.follows),
+        );
         let read = match last.filter(|it| it.load.lasts_until(load)) {
             Some(last) => Ok(Loaded { load, ..last }),
             None => Loaded::read(&session, &local.shared.schema.key, load, known.as_deref()).await,
         };
         let loaded = match read {
-            Ok(loaded) => {
+            Ok(mut loaded) => {
+                let is_changed_on_writer =
+                    before.is_some_and(|it| it != loaded.digest()) && local.gates.writer().is_some();
+                let has_had_them = agreed.is_some() && [before, Some(loaded.digest())].contains(&Some(agreed));
+                loaded.follows = if is_changed_on_writer || has_had_them {
+                    agreed
+                } else {
+                    follows
+                };
                 let loaded = Arc::clone(known.insert(Arc::new(loaded)));
                 keep(local, &loaded).await?;
                 loaded
@@ -91,6 +135,7 @@ impl Hba {
             Err(error) => Arc::new(Loaded {
                 load,
                 rules: None,
+                follows,
                 is_local_only: false,
                 trouble: Some(match error.as_db_error() {
                     Some(it) if *it.code() == SqlState::UNDEFINED_FUNCTION => NO_RIGHT.to_owned(),
@@ -100,11 +145,6 @@ impl Hba {
                     Some(_) | None => return Err(error.into()),
                 }),
             }),
-        };
-        *self.report.lock().expect(UNPOISONED) = HbaReport {
-            digest: loaded.rules.as_ref().map(digest),
-            is_local_only: loaded.is_local_only,
-            trouble: loaded.trouble.clone(),
         };
         Ok(loaded)
     }

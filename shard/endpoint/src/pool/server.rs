@@ -102,6 +102,19 @@ impl Server {
         }
     }
 
+    /// Whether a query finds a row. It is for a connection that no client has used yet.
+    pub(crate) async fn finds(&mut self, sql: &str) -> Result<bool, Error> {
+        write_message(&mut self.socket, FromClient::Query, &[sql.as_bytes(), b"\0"]).await?;
+        let mut is_found = false;
+        loop {
+            let (tag, _) = self.next().await?;
+            is_found |= tag == FromServer::DataRow;
+            if tag == FromServer::ReadyForQuery {
+                return Ok(is_found);
+            }
+        }
+    }
+
     async fn next(&mut self) -> Result<(FromServer, Vec<u8>), Error> {
         match read_message(&mut self.socket).await? {
             (tag @ FromServer::Error, body) => Err(Problem::of(Response { tag, body: &body }).into()),

@@ -46,12 +46,19 @@ pub(super) struct Loaded {
     pub(super) load: Load,
     /// `None` if nobody can tell which are in force.
     pub(super) rules: Option<Vec<Rule>>,
+    /// The digest of the cell's rules of which these are a copy, or a later version.
+    #[serde(default)]
+    pub(super) follows: Option<u64>,
     pub(super) is_local_only: bool,
     /// How the files differ from them, with a hint.
     pub(super) trouble: Option<String>,
 }
 
 impl Loaded {
+    pub(super) fn digest(&self) -> Option<u64> {
+        self.rules.as_ref().map(crate::digest::digest)
+    }
+
     /// `before` is what the server had until this load.
     pub(super) async fn read(
         session: &tokio_postgres::Client,
@@ -94,6 +101,7 @@ impl Loaded {
         Ok(Loaded {
             load,
             rules,
+            follows: None,
             is_local_only,
             trouble: trouble.map(str::to_owned),
         })

@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 
 use if_addrs::IfAddr;
+use synapse_engine_identity::NodeId;
 use synapse_shard_control::{Admission, Applicant, Channel};
 use synapse_wal_client::Endpoint;
 use tokio::task::spawn_blocking;
@@ -22,7 +23,7 @@ const FACTS: &str = "SELECT ARRAY(WITH RECURSIVE groups (id) AS (SELECT oid FROM
 
 pub(super) async fn of(
     local: &Local,
-    rules: &[Rule],
+    (rules, node): (&[Rule], NodeId),
     applicant: Applicant,
     address: IpAddr,
 ) -> Result<Admission, Error> {
@@ -47,7 +48,7 @@ pub(super) async fn of(
         Channel::Clear => "no encryption",
         Channel::Encrypted | Channel::Certified(_) => "SSL encryption",
     };
-    let (address, node) = (place.address, local.shared.me.node);
+    let address = place.address;
     let who = format!("host \"{address}\", user \"{role}\", database \"{database}\", {encryption}");
     let source = format!("The endpoint applies the pg_hba.conf of {node} to the address of its client.");
     let (why, hint) = match method {
