@@ -145,8 +145,9 @@ const TRIGGER: &str = r"regexp_replace(regexp_replace(pg_get_triggerdef(t.oid),
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 25] = [
+const DDL: [&str; 26] = [
     include_str!("../sql/ddl/state.sql"),
+    include_str!("../sql/ddl/scripts.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
     include_str!("../sql/ddl/names.sql"),

@@ -16,6 +16,11 @@ BEGIN
        AND tg_tag OPERATOR(pg_catalog.~) '^(CREATE|REFRESH) MATERIALIZED VIEW$' THEN
         PERFORM synapse.note_contents();
     END IF;
+    -- See scripts.sql.
+    IF pg_catalog.current_setting('synapse.ddl_in_script', true) OPERATOR(pg_catalog.=) 'true' THEN
+        PERFORM pg_catalog.set_config('search_path',
+                                      synapse.path_in_script(pg_catalog.current_setting('search_path')), true);
+    END IF;
     IF pg_catalog.current_setting('synapse.ddl', true)
        OPERATOR(pg_catalog.=) ANY ('{ignore, replay}'::pg_catalog.text[]) THEN
         RETURN;
@@ -153,6 +158,7 @@ BEGIN
     END IF;
     IF synapse.opening(tg_tag, s) IS NOT NULL THEN
         PERFORM synapse.refuse_nested(), synapse.emit(synapse.note('opened', synapse.opening(tg_tag, s)));
+        PERFORM synapse.note('stored', synapse.database_settings()::text);
     END IF;
 EXCEPTION WHEN OTHERS THEN
     IF SQLERRM NOT LIKE 'schema change refused: %' THEN
@@ -400,6 +406,8 @@ BEGIN
         PERFORM synapse.note('opened', NULL);
         IF NOT synapse.send(tg_tag, s) THEN
             PERFORM synapse.emit('end');
+        ELSIF synapse.opening(tg_tag, s) = 'script' THEN
+            PERFORM synapse.send_script_settings(synapse.noted('stored', NULL)::text[]);
         END IF;
     END IF;
     PERFORM synapse.note('dropped', NULL);

@@ -42,6 +42,7 @@ AS $$
 DECLARE
     v_trusted text := synapse.secret_setting('trusted');
     v_outer   text := current_setting(v_trusted, true);
+    v_stored  text[] := synapse.begin_script(p_text);
 BEGIN
     -- Its owner must not be able to drop plpgsql with it (dump.sql).
     DELETE FROM pg_depend
@@ -54,7 +55,7 @@ BEGIN
     EXECUTE 'SELECT synapse.running()';
     -- The statement may have left any path.
     SET LOCAL search_path = pg_catalog, pg_temp;
-    PERFORM set_config(v_trusted, concat(v_outer), true), synapse.end_running();
+    PERFORM set_config(v_trusted, concat(v_outer), true), synapse.end_script(v_stored), synapse.end_running();
 END $$;
 
 -- The function is emptied, not dropped: a session keeps each one that it has compiled, and a transaction the lock of
