@@ -87,6 +87,7 @@ impl Provision {
             reserved: origin.outline().map(|it| it.low_oids.clone()).unwrap_or_default(),
         };
         it.judge_database(origin).await?;
+        it.judge_jobs(origin).await?;
         it.judge_server(origin).await?;
         it.judge_for_cells(origin).await?;
         it.judge_quorum();
@@ -140,6 +141,24 @@ impl Provision {
             self.warn(format!(
                 "other databases of this server are not replicated: {}",
                 others.join(", ")
+            ));
+        }
+        Ok(())
+    }
+
+    /// A node without the workers of the cluster's extensions would run no jobs as the writer.
+    async fn judge_jobs(&mut self, origin: &Origin) -> anyhow::Result<()> {
+        let Some(outline) = origin.outline().filter(|_| !self.server.is_node) else {
+            return Ok(());
+        };
+        let own = self.server.client.query_one(synapse_engine_setup::JOB_SETTINGS, &[]);
+        let own: Vec<String> = own.await?.get(0);
+        let mut lacking = outline.job_settings.clone();
+        lacking.retain(|it| !own.contains(it));
+        if !lacking.is_empty() {
+            self.unmet(format!(
+                "to run the cluster's jobs this server needs {}; hint: set that in its postgresql.conf, and restart it",
+                lacking.join(", ")
             ));
         }
         Ok(())

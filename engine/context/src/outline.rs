@@ -41,6 +41,9 @@ pub struct Outline {
     /// The OIDs of the cluster's types that a new server could give to others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub low_oids: Vec<u32>,
+    /// What a server needs from its start to run the jobs of extensions, in words.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub job_settings: Vec<String>,
 }
 
 /// What `CREATE DATABASE` decides for good.
@@ -72,6 +75,7 @@ impl Outline {
             has_cells: false,
             computing: None,
             low_oids: Vec::new(),
+            job_settings: Vec::new(),
         })
     }
 }

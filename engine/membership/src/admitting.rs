@@ -200,11 +200,18 @@ async fn ask_members<T>(
 
 async fn outline(membership: &Membership, state: &State) -> Result<Outline, Error> {
     let shared = &membership.shared;
+    let client = sql::connect(shared, "join").await?;
+    let is_installed = "SELECT WHERE to_regproc('synapse.job_settings') IS NOT NULL";
+    let job_settings = match client.query_opt(is_installed, &[]).await? {
+        Some(_) => client.query_one("SELECT synapse.job_settings()", &[]).await?.get(0),
+        None => Vec::new(),
+    };
     Ok(Outline {
+        job_settings,
         low_oids: common_oids(membership).await?.low(),
         has_cells: state.cells().count() > 1,
         computing: Some(Computing::read(&shared.config.postgres.dsn).await?),
-        ..Outline::of(&shared.config, &sql::connect(shared, "join").await?).await?
+        ..Outline::of(&shared.config, &client).await?
     })
 }
 

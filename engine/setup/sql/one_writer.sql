@@ -163,16 +163,25 @@ CREATE OR REPLACE FUNCTION synapse.end_own_writes(p_key bytea) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_ended integer[] := '{}';
-    v_left  integer[];
+    v_ended   integer[] := '{}';
+    v_left    integer[];
+    v_workers integer[];
 BEGIN
     PERFORM synapse.require_key(p_key);
     LOOP
         v_left := ARRAY(SELECT pid FROM pg_locks JOIN pg_database d ON d.oid = database
                          WHERE (locktype, classid, objid, objsubid) = ('advisory', {lock own_write}, 2)
                            AND mode = 'ShareLock' AND granted AND pid IS NOT NULL AND datname = current_database());
+        -- A background worker may ignore SIGTERM while it waits for a quorum, and then end for good, as that of pg_cron
+        -- does. It has no client to tell of its commit, so it may go on waiting.
+        PERFORM pg_stat_clear_snapshot();
+        SELECT array_agg(pid), ARRAY(SELECT unnest(v_left)
+                                     EXCEPT SELECT unnest(array_agg(pid) FILTER (WHERE wait_event = 'SyncRep')))
+          INTO v_workers, v_left
+          FROM pg_stat_activity WHERE pid = ANY (v_left) AND backend_type NOT IN ('client backend', 'walsender');
         EXIT WHEN v_left = '{}';
-        PERFORM pg_terminate_backend(pid) FROM unnest(v_left) AS pid WHERE pid <> ALL (v_ended);
+        PERFORM CASE WHEN pid = ANY (v_workers) THEN pg_cancel_backend(pid) ELSE pg_terminate_backend(pid) END
+           FROM unnest(v_left) AS pid WHERE pid <> ALL (v_ended);
         v_ended := ARRAY(SELECT DISTINCT unnest(v_ended || v_left));
         PERFORM pg_sleep(0.005);
     END LOOP;

@@ -61,6 +61,10 @@ const TERM: &str = include_str!("../sql/ddl/term.sql");
 const ONE_WRITER: &str = include_str!("../sql/one_writer.sql");
 /// What lets the server's settings follow the writer's.
 const SETTINGS: &str = include_str!("../sql/settings.sql");
+/// What lets the jobs of extensions follow the writer.
+const JOBS: &str = include_str!("../sql/jobs.sql");
+/// A query for one array: what a server needs to run the jobs of this one.
+pub const JOB_SETTINGS: &str = include_str!("../sql/job_settings.sql");
 /// What no peer has.
 const ONLY_HERE: &str = include_str!("../sql/only_here.sql");
 /// How endpoints learn of new code before it can run.
@@ -200,7 +204,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings, \
     synapse.all_oids, synapse.take_oids, synapse.is_importing, \
     synapse.end_own_writes, synapse.cell_settings, synapse.file_settings, synapse.plan_setting, synapse.end_settings, \
-    synapse.configuration_files, \
+    synapse.configuration_files, synapse.take_jobs, synapse.job_settings, synapse.unloaded_workers, \
     synapse.full_tablespaces, \
     synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 
@@ -238,6 +242,7 @@ pub(crate) fn objects() -> String {
         TERM,
         ONE_WRITER,
         SETTINGS,
+        &JOBS.replace("{job settings}", JOB_SETTINGS),
         &SHARDS.join("\n"),
         GUARD,
         UNLOGGED,

@@ -4,6 +4,7 @@
 //! it does not matter how a setting was changed, or whether a node was down or not yet a member then.
 
 mod alter;
+mod jobs;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,8 @@ pub(crate) struct Settings {
     round: tokio::sync::Mutex<Round>,
     /// The cell's settings that this server does not take, each with the reason.
     refused: std::sync::Mutex<BTreeMap<String, String>>,
+    /// The libraries that run jobs, and that this server has yet to load.
+    unloaded: std::sync::Mutex<Vec<String>>,
 }
 
 /// What one look at the settings leaves for the next.
@@ -59,12 +62,16 @@ impl Settings {
     /// The settings of the cell that this server lacks, in words.
     pub(crate) fn refused(&self) -> Vec<String> {
         let refused = self.refused.lock().expect(UNPOISONED);
-        Vec::from_iter(refused.iter().map(|(name, why)| {
+        let mut all = Vec::from_iter(refused.iter().map(|(name, why)| {
             format!(
                 "its server does not take the writer's value of {name}: {why}; hint: install what it lacks, or add the \
                  name to [replication] local-settings"
             )
-        }))
+        }));
+        let unloaded = self.unloaded.lock().expect(UNPOISONED);
+        let say = |name| format!("its server has not loaded {name}, and would run no jobs; hint: restart it");
+        all.extend(unloaded.iter().map(say));
+        all
     }
 
     pub(crate) async fn run(&self, local: &Local) {
@@ -145,6 +152,13 @@ impl Settings {
             let text = serde_json::to_string(&now).expect("its keys are strings");
             local.membership.put(NAME, Some(&text)).await?;
             local.membership.catch_up().await?;
+        }
+        if takes_over {
+            jobs::take_over(local).await?;
+        }
+        if has_reloaded {
+            let unloaded = local.value("SELECT synapse.unloaded_workers()").await?;
+            *self.unloaded.lock().expect(UNPOISONED) = unloaded;
         }
         (round.epoch, round.fresh) = (epoch, BTreeSet::new());
         Ok(())
