@@ -122,6 +122,10 @@ impl Provision {
                 for row in self.server.client.query(include_str!("database.sql"), &[]).await? {
                     self.warn(row.get::<_, String>(0));
                 }
+                let unfit = synapse_engine_setup::unfit_extensions();
+                for row in self.server.client.query(&unfit, &[]).await? {
+                    self.unmet(format!("the database has {}", row.get::<_, &str>(0)));
+                }
             }
             (Origin::Member { outline, .. }, None) => {
                 self.statements.push(create(&outline.database));

@@ -49,5 +49,7 @@ BEGIN
            AND coalesce(obj_description(p.oid, 'pg_publication'), '') NOT LIKE '%synapse: not replicated%'
         UNION ALL
         SELECT format('what the trigger %I on %s writes for replicated rows; hint: %s', name, relation, way_out)
-          FROM synapse.triggers_on_peers();
+          FROM synapse.triggers_on_peers()
+        UNION ALL
+        SELECT 'the work of ' || it FROM synapse.unfit_extensions(ARRAY(SELECT extname::text FROM pg_extension)) AS it;
 END $$;

@@ -75,7 +75,9 @@ pub use sequences::{
     shared_sequences, stray_sequences, stray_sequences_of,
 };
 pub use slot::{SlotState, WalStatus, drop_slot, slot_state};
-pub use sql::{HAS_CHILDREN, HAS_KINDS, JOB_SETTINGS, WAITS_FOR_ALL_STANDBYS, all_facts, hashed_enums, plain_facts};
+pub use sql::{
+    HAS_CHILDREN, HAS_KINDS, JOB_SETTINGS, WAITS_FOR_ALL_STANDBYS, all_facts, hashed_enums, plain_facts, unfit_extensions,
+};
 pub use sweep::{Change, Outcome};
 pub use synapse_wal_types::ErrorClass;
 

@@ -137,6 +137,9 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 /// `{wanted}` is a condition on `partrelid`.
 const HASHED_ENUMS: &str = include_str!("../sql/hashed_enums.sql");
 
+/// `{wanted}` is an array of names.
+const UNFIT_EXTENSIONS: &str = include_str!("../sql/unfit_extensions.sql");
+
 /// Reserves the OIDs of types. `{oids}` stands for an array of them.
 pub(crate) const RESERVE: &str = include_str!("../sql/reserve.sql");
 
@@ -149,12 +152,13 @@ const TRIGGER: &str = r"regexp_replace(regexp_replace(pg_get_triggerdef(t.oid),
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 26] = [
+const DDL: [&str; 27] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scripts.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
     include_str!("../sql/ddl/names.sql"),
+    include_str!("../sql/ddl/extensions.sql"),
     include_str!("../sql/ddl/majority.sql"),
     include_str!("../sql/ddl/turn.sql"),
     include_str!("../sql/ddl/portable.sql"),
@@ -223,6 +227,7 @@ pub(crate) fn objects() -> String {
     let ddl = ddl.replace("{new keyword}", NEW_KEYWORD);
     let hashed = HASHED_ENUMS.replace("{wanted}", "partrelid = p_table");
     let ddl = ddl.replace("{hashed enums}", hashed.trim_end());
+    let ddl = ddl.replace("{unfit extensions}", &UNFIT_EXTENSIONS.replace("{wanted}", "p_names"));
     let ddl = ddl.replace("{reserve}", RESERVE.replace("{oids}", due).trim_end());
     // EVENT takes the functions before it from PUBLIC.
     let all = [
@@ -280,6 +285,12 @@ pub fn all_facts(with_kinds: bool) -> String {
 #[must_use]
 pub fn hashed_enums() -> String {
     HASHED_ENUMS.replace("{wanted}", "true")
+}
+
+/// The query for the extensions of a database that a cluster cannot have: a `sentence`, and whether it `is_of_server`.
+#[must_use]
+pub fn unfit_extensions() -> String {
+    UNFIT_EXTENSIONS.replace("{wanted}", "ARRAY(SELECT extname::text FROM pg_extension)")
 }
 
 /// Like [`all_facts`], for a server that is no node, so that the session's role is one like any other.

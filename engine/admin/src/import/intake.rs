@@ -129,6 +129,11 @@ impl Intake {
         if !hashed.is_empty() {
             self.unmet(format!("{source}: another server has another hash of an enum, so it cannot take the partitions of {}; hint: partition them by list", named(&hashed)));
         }
+        let unfit = synapse_engine_setup::unfit_extensions();
+        let unfit = format!("SELECT sentence FROM ({unfit}) AS it WHERE NOT is_of_server");
+        for sentence in source.names(&unfit).await? {
+            self.unmet(format!("{source} has {sentence}"));
+        }
         let available = list("SELECT array_agg(name::text) FROM pg_available_extensions").await?;
         let mut missing = source
             .names("SELECT extname::text FROM pg_extension ORDER BY 1")

@@ -116,6 +116,7 @@ BEGIN
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     s := synapse.present_ddl(tg_tag, v_context, false);
     PERFORM synapse.refuse_scans();
+    PERFORM synapse.refuse_extensions(s) WHERE tg_tag = 'CREATE EXTENSION';
     -- The statement may need roles that this transaction has changed.
     PERFORM synapse.follow_roles(true)
        FROM synapse.roles_before
@@ -404,6 +405,7 @@ BEGIN
         PERFORM synapse.send(tg_tag, s);
     ELSE
         PERFORM synapse.note('opened', NULL);
+        PERFORM synapse.refuse_extensions(s) WHERE tg_tag = 'CREATE EXTENSION';
         IF NOT synapse.send(tg_tag, s) THEN
             PERFORM synapse.emit('end');
         ELSIF synapse.opening(tg_tag, s) = 'script' THEN
