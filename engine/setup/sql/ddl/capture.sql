@@ -124,6 +124,16 @@ BEGIN
     PERFORM synapse.note('dropped', NULL), synapse.note('idle', synapse.idle_table(tg_tag, s)),
             synapse.note('seen', changes::text)
        FROM synapse.ddl_count;
+    -- A new type reaches a column's sequence before DROP IDENTITY does, and no event names that sequence afterwards.
+    IF tg_tag = 'ALTER TABLE' AND s.shape ~ ' drop identity' THEN
+        PERFORM synapse.note('identities',
+                             jsonb_agg(jsonb_build_object('name', seqrelid::regclass, 'min', seqstart,
+                                                          'max', seqstart, 'start', seqstart))::text)
+           FROM synapse.named(s) n
+           JOIN pg_depend ON (classid, refclassid, refobjid, deptype)
+                             = ('pg_class'::regclass, 'pg_class'::regclass, n.relation, 'i')
+           JOIN pg_sequence ON seqrelid = objid;
+    END IF;
     IF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
         PERFORM synapse.refuse_invalid(ARRAY(
                     SELECT indexrelid
@@ -355,7 +365,10 @@ BEGIN
             SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
               FROM pg_sequence
              WHERE ('pg_class'::regclass::oid, seqrelid) IN (SELECT * FROM unnest(o.classes, o.objects))
-               AND p_tag LIKE 'ALTER %'),
+               AND p_tag LIKE 'ALTER %'
+            UNION ALL
+            SELECT gone FROM jsonb_array_elements(synapse.noted('identities', '[]')::jsonb) AS gone
+             WHERE s.shape ~ ' drop identity' AND to_regclass(gone ->> 'name') IS NULL),
         'print', synapse.fingerprint(p_tag, o.classes, o.objects)) || synapse.oids_to_send(p_tag);
     PERFORM synapse.emit('run', v_summary, v_body);
     IF NOT synapse.is_concurrent(s) THEN
