@@ -93,7 +93,7 @@ async fn another_database_takes_writers_only_once_it_is_declared_local() {
     connect("wiki").await.unwrap().value("CREATE TABLE page (v int)").await;
 
     for node in [writer, peer] {
-        let declared = |text: &str| text.replace("failover-after", "local-databases = ['test_*'], failover-after");
+        let declared = |text: &str| text.replace("failover-after", "local-databases = ['test_*']\nfailover-after");
         cluster.reconfigure(node, declared).await;
     }
     let [_, next] = &cluster.by_role().await;
@@ -148,6 +148,43 @@ async fn a_trigger_fires_on_other_nodes_only_if_its_function_says_that_it_may() 
     client.value("COMMENT ON FUNCTION note IS NULL").await;
     let refused = cluster.ctl(writer, &["writer", "move"]).await;
     has(&refused, "what the trigger note on public.t writes");
+}
+
+#[tokio::test]
+async fn no_unique_index_becomes_valid_on_the_writer_alone() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    client.value("INSERT INTO t VALUES (1, 0), (2, 0)").await;
+    has(
+        &client.query("CREATE UNIQUE INDEX CONCURRENTLY one ON t (v)").await,
+        "E23505",
+    );
+    client.value("UPDATE t SET v = id").await;
+    for reindex in [
+        "REINDEX INDEX one",
+        "REINDEX INDEX CONCURRENTLY one",
+        "SELECT; REINDEX TABLE t",
+    ] {
+        assert_eq!(client.query(reindex).await, "E55000 ZI", "{reindex}");
+        has(&client.error, "DROP INDEX");
+    }
+    client.value("DROP INDEX CONCURRENTLY IF EXISTS one").await;
+    client.value("REINDEX TABLE t").await;
+}
+
+/// The peers' sequences stand in their own ranges, which the narrower type cannot hold.
+#[tokio::test]
+async fn a_column_loses_its_identity_and_gets_a_narrower_type_at_once() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    client
+        .value("CREATE TABLE u (id bigint GENERATED ALWAYS AS IDENTITY)")
+        .await;
+    client
+        .value("ALTER TABLE u ALTER id DROP IDENTITY, ALTER id TYPE int")
+        .await;
+    client.value("INSERT INTO u VALUES (1)").await;
+    cluster.equal(&["u"]).await;
 }
 
 #[tokio::test]

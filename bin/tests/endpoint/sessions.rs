@@ -73,7 +73,7 @@ async fn add_code(cluster: Cluster) -> Cluster {
 }
 
 impl Cluster {
-    async fn until_catalogue_is_current(&self) {
+    pub(crate) async fn until_catalogue_is_current(&self) {
         let is_current = async || (!self.console("n1", "SHOW CONFIG").await.contains("outdated")).then_some(());
         self.until("the endpoint knows the new code", is_current).await;
     }

@@ -123,6 +123,30 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     assert_eq!(cluster.value(writer, facts).await.unwrap(), wanted);
 }
 
+/// Taken for a read, it would run again on the next writer, and its first commit would arrive late.
+#[tokio::test]
+async fn a_write_behind_a_stable_function_happens_once() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let code = "SET ROLE app; CREATE TABLE fees (v int);
+        CREATE FUNCTION charge() RETURNS int LANGUAGE sql AS 'INSERT INTO fees VALUES (1) RETURNING v';
+        CREATE FUNCTION price() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN charge(); END'";
+    let nodes @ [writer, a, _] = &cluster.by_role().await;
+    let mut client = cluster.client(a).await;
+    client.value(code).await;
+    cluster.until_catalogue_is_current().await;
+    has(
+        &lose(&mut cluster, nodes, &["SELECT price()"]).await[0].read("Z").await,
+        "SELECT 1 ZI",
+    );
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster
+        .until_value(writer, "SELECT count(*) FROM synapse.voided", "1")
+        .await;
+    cluster.equal(&["fees"]).await;
+    assert_eq!(client.value("SELECT count(*) FROM fees").await, "1");
+}
+
 /// No endpoint learns the id of such a commit. Arriving late, it would overwrite what was acknowledged since.
 #[tokio::test]
 async fn a_statement_that_commits_by_itself_is_void_too() {

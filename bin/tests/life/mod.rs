@@ -204,3 +204,8 @@ fn no_password_of_an_import_is_in_ps_a_log_or_the_wal() {
 fn a_tenant_with_a_home_is_in_no_file_of_another_region_and_homes_outlast_a_restore() {
     tell(9600, &[PATIENT, DIRECTORY, BANK, include_str!("homes.sh")]);
 }
+
+#[test]
+fn extensions_get_through_a_failover_or_are_refused_by_name() {
+    tell(7200, &[PATIENT, include_str!("extensions.sh")]);
+}

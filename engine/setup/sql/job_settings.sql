@@ -1,5 +1,6 @@
 -- What a server has to have from its start to run the jobs of this one, in words.
-SELECT ARRAY(SELECT library || ' in shared_preload_libraries' FROM unnest('{pg_cron, pg_partman_bgw}'::text[]) AS library
+SELECT ARRAY(SELECT library || ' in shared_preload_libraries'
+               FROM unnest('{pg_cron, pg_partman_bgw}'::text[]) AS library
               WHERE current_setting('shared_preload_libraries') ~ library
              UNION ALL
              SELECT format('%s = %L', name, setting) FROM pg_settings

@@ -1,6 +1,6 @@
 -- The jobs of pg_cron follow the writer. engine/writer/src/settings/jobs.rs is the daemon's side.
 --
--- No job starts elsewhere, because the launcher first writes a row of cron.job_run_details, which only the writer takes.
+-- No job starts elsewhere: the launcher first writes a row of cron.job_run_details, which only the writer takes.
 
 -- A job names the port of the server that has scheduled it. p_ports has those of the former writers, with commas.
 -- Returns them with this server's.

@@ -76,7 +76,8 @@ pub use sequences::{
 };
 pub use slot::{SlotState, WalStatus, drop_slot, slot_state};
 pub use sql::{
-    HAS_CHILDREN, HAS_KINDS, JOB_SETTINGS, WAITS_FOR_ALL_STANDBYS, all_facts, hashed_enums, plain_facts, unfit_extensions,
+    HAS_CHILDREN, HAS_KINDS, JOB_SETTINGS, WAITS_FOR_ALL_STANDBYS, all_facts, hashed_enums, plain_facts,
+    unfit_extensions,
 };
 pub use sweep::{Change, Outcome};
 pub use synapse_wal_types::ErrorClass;

@@ -2,7 +2,7 @@
 --   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate;
 --         using and with_check for a read and a store by a policy
 --   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
---         setting; unlogged; catalogue; known for nothing
+--         setting; unlogged; catalogue; writes; known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -137,6 +137,13 @@ leads (how, name, space, kind, what) AS (
     SELECT 'call', proname, pronamespace, 'immutable', ''
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+    -- Only a volatile function can write, and any other can call it.
+    UNION ALL
+    SELECT 'call', proname, pronamespace, 'writes', ''
+      FROM own
+     WHERE provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto')
+       AND (lanname NOT IN ('sql', 'plpgsql') OR prosqlbody::text ~ ':commandType [2-5] '
+            OR prosrc ~* '\m(insert|update|delete|merge|truncate|copy|execute)\M')
     UNION ALL SELECT 'read', relname, relnamespace, 'unlogged', '' FROM unlogged JOIN pg_class ON oid = relation
     -- Nor has a peer the positions of sequences, or large objects.
     UNION ALL

@@ -301,8 +301,9 @@ impl Judge<'_> {
                 self.leaves([SessionEffect::Unreplicated(Unreplicated::Tablespace)], Effect::Utility)
             }
             Node::DropStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Utility),
-            Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
-                self.leaves([SessionEffect::Maintenance], Effect::Utility)
+            Node::VacuumStmt(_) | Node::ClusterStmt(_) => self.leaves([SessionEffect::Maintenance], Effect::Utility),
+            Node::ReindexStmt(_) => {
+                self.leaves([SessionEffect::Maintenance, SessionEffect::Reindexes], Effect::Utility)
             }
             _ => Effect::Utility,
         }

@@ -92,6 +92,8 @@ impl Leaves {
     pub(crate) const CREATES_SLOT: Self = Leaves(1 << 21);
     /// The name is that of a system catalogue.
     pub const CATALOGUE: Self = Leaves(1 << 22);
+    /// The code may write rows, even if it is called by what cannot: a `STABLE` function, an operator, a policy.
+    pub const WRITES: Self = Leaves(1 << 23);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {

@@ -71,7 +71,9 @@ impl Judge<'_> {
         }
         self.relations(&named);
         self.may_use(Use::Implicit, "");
-        effect.max(if self.code.is_stateful() {
+        effect.max(if self.code.has(Leaves::WRITES) {
+            Effect::Write
+        } else if self.code.is_stateful() {
             Effect::Local
         } else {
             Effect::Read

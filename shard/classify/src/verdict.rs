@@ -98,6 +98,8 @@ pub enum SessionEffect {
     TypeByParameter(usize),
     /// `VACUUM`, `CLUSTER` or `REINDEX`: it changes no rows, and may lock the catalogue.
     Maintenance,
+    /// It may make an invalid index valid.
+    Reindexes,
     /// The statement may run the application's code. The connection is cleaned before another client gets it.
     Taint,
     /// A cached plan may keep a value of this session.

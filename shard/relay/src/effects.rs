@@ -51,6 +51,7 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::LastValue
             | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
+            | SessionEffect::Reindexes
             | SessionEffect::Begins
             | SessionEffect::ListsStatements
             | SessionEffect::ChangesRoles
@@ -189,6 +190,7 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::LastValue
             | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
+            | SessionEffect::Reindexes
             | SessionEffect::Taint
             | SessionEffect::TaintsPlans
             | SessionEffect::ResetsMidway(_)
@@ -212,6 +214,9 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
 
 /// Sends what a statement needs before it runs.
 pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
+    if verdict.session_effects.contains(&SessionEffect::Reindexes) {
+        one_node::watch_roles(binding, true)?;
+    }
     if verdict.session_effects.contains(&SessionEffect::Maintenance) {
         return begin_maintenance(binding);
     }
@@ -228,7 +233,7 @@ pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
         } else if *session_effect == SessionEffect::Signals {
             one_node::refuse_signals_of_readers(binding)?;
         } else if *session_effect == SessionEffect::ChangesRoles {
-            one_node::watch_roles(binding)?;
+            one_node::watch_roles(binding, false)?;
         } else if *session_effect == SessionEffect::ListsStatements {
             kept::close_all(binding);
         } else if let SessionEffect::SharesSnapshot | SessionEffect::MayReadUnlogged = session_effect {

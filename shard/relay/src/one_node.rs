@@ -19,10 +19,14 @@ pub(crate) enum RoleWatch {
     Failed(Box<Problem>),
 }
 
-/// A node of version 0.1.0 lacks the function.
-fn follow_roles(more: bool) -> String {
+/// A node of version 0.3.0 lacks the function.
+const BEFORE_REINDEX: &str =
+    "IF pg_catalog.to_regproc('synapse.before_reindex') IS NOT NULL THEN PERFORM synapse.before_reindex(); END IF;";
+
+/// `check` is PL/pgSQL that runs before.
+fn follow_roles(check: &str, more: bool) -> String {
     format!(
-        "DO $$ BEGIN IF pg_catalog.to_regproc('synapse.follow_roles') IS NOT NULL \
+        "DO $$ BEGIN {check} IF pg_catalog.to_regproc('synapse.follow_roles') IS NOT NULL \
          THEN PERFORM synapse.follow_roles({more}); END IF; END $$"
     )
 }
@@ -31,8 +35,8 @@ fn in_own_transaction(sql: &str) -> String {
     format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; {sql}")
 }
 
-/// The next statement may change roles.
-pub(crate) fn watch_roles(binding: &mut Binding<'_>) -> Sent {
+/// The next statement may change roles, or it `reindexes`. No event trigger sees either, so the server looks before it.
+pub(crate) fn watch_roles(binding: &mut Binding<'_>, reindexes: bool) -> Sent {
     let (cursor, exchange) = (binding.relay.cursor, &binding.relay.exchange);
     match &binding.relay.transaction.roles {
         RoleWatch::Failed(problem) => return binding.refuse_statement(Problem::clone(problem)),
@@ -40,23 +44,25 @@ pub(crate) fn watch_roles(binding: &mut Binding<'_>) -> Sent {
         _ if exchange.block == Status::Failed || binding.backend.is_reader() => return Ok(()),
         RoleWatch::Since(_) | RoleWatch::Off => {}
     }
+    let is_checked = reindexes && binding.backend.has_peers;
+    let look = follow_roles(if is_checked { BEFORE_REINDEX } else { "" }, true);
     // A statement that commits by itself must be the first of its transaction.
     if exchange.is_outside_transaction() {
         binding.drain()?;
         binding
             .backend
-            .internal_query(InternalQuery::WatchRoles, &in_own_transaction(&follow_roles(true)));
+            .internal_query(InternalQuery::WatchRoles, &in_own_transaction(&look));
         binding.relay.transaction.roles = RoleWatch::Since(cursor);
         return Err(Stalled);
     }
-    binding.run(&follow_roles(true));
+    binding.run(&look);
     binding.relay.transaction.roles = RoleWatch::Since(cursor);
     Ok(())
 }
 
 /// The statement that has the commit tell the other nodes of changed roles.
 pub fn tell_roles(binding: &Binding<'_>) -> Option<String> {
-    matches!(binding.relay.transaction.roles, RoleWatch::Since(_)).then(|| follow_roles(false))
+    matches!(binding.relay.transaction.roles, RoleWatch::Since(_)).then(|| follow_roles("", false))
 }
 
 /// The statement that has the commit tell the other nodes of moved sequences.

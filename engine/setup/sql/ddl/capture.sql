@@ -95,6 +95,14 @@ BEGIN
         AND NOT EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = indrelid);
 END $$;
 
+-- REINDEX fires no event. It would make a unique index valid whose failed creation has not reached the peers.
+CREATE OR REPLACE FUNCTION synapse.before_reindex() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.refuse_invalid(ARRAY(SELECT indexrelid FROM pg_index WHERE indisunique AND NOT indisvalid));
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.ddl_starts() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan

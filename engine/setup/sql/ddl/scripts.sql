@@ -34,7 +34,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.path_in_script(p_path text) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT coalesce(replace(nullif(p_path, own), own, nullif(current_setting(synapse.secret_setting('path'), true), '')),
+    SELECT coalesce(replace(nullif(p_path, own), own,
+                            nullif(current_setting(synapse.secret_setting('path'), true), '')),
                     p_path)
       FROM current_setting('search_path') AS own
 $$;

@@ -90,6 +90,7 @@ pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
         ("immutable", _) => Code::default().with(Leaves::IMMUTABLE),
         ("unlogged", _) => Code::default().with(Leaves::UNLOGGED),
         ("catalogue", _) => Code::default().with(Leaves::CATALOGUE),
+        ("writes", _) => Code::default().with(Leaves::WRITES),
         ("typed", _) => Code::default().with(Leaves::BINDS_TYPES),
         ("source", Ok(source)) => Code::scan(source).without_false_state(source).with(Leaves::USER_CODE),
         ("opaque", Ok(source)) => Code::scan_other_language(source),
