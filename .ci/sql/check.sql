@@ -12,6 +12,7 @@ INSERT INTO false_alarms VALUES
      'It is called only from PostgreSQL 16 on.'),
     ('ddl_rewrites', 'pg_event_trigger_table_rewrite_oid() can only be called in %',
      'The planner calls this stable function for an estimate, and the checker is no event trigger.'),
+    ('take_jobs', 'relation "cron.%" does not exist', 'It is used only where pg_cron is installed.'),
     ('next_free', 'control reached end of function without RETURN', 'Its loop ends only by RETURN.'),
     ('wait_for_peers', 'control reached end of function without RETURN', 'Its loop ends only by RETURN.'),
     ('role_statement', 'control reached end of function without RETURN', 'A CASE without ELSE raises an error.'),

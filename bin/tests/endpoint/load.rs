@@ -59,7 +59,7 @@ async fn a_void_commit_that_exceeds_the_memory_limit_is_undone() {
     let undone = "SELECT count(*) FROM synapse.voided";
     cluster.until_value(writer, undone, "1").await;
     cluster.until_ready().await;
-    cluster.equal(&["t", "seats", "log", "empty"]).await;
+    cluster.equal(&["t", "seats", "log"]).await;
     let kept = "SELECT concat_ws(' ', count(*), (SELECT count(*) FROM empty)) FROM seats WHERE id = place";
     assert_eq!(cluster.value(writer, kept).await.unwrap(), format!("{rows} 100"));
     let peak = cluster.peak_memory(writer);
@@ -73,13 +73,13 @@ async fn a_large_value_takes_the_memory_limit_and_its_own_size() {
     let table = "SET ROLE app; CREATE TABLE w (id int PRIMARY KEY, v text); ALTER TABLE w ALTER v SET STORAGE EXTERNAL";
     cluster.ddl(table).await;
     // It repeats at a distance that no compression sees.
-    let insert = "INSERT INTO w SELECT 1, repeat(string_agg(md5(n::text), ''), 50) FROM generate_series(1, 65536) n";
+    let insert = "INSERT INTO w SELECT 1, repeat(string_agg(md5(n::text), ''), 25) FROM generate_series(1, 65536) n";
     cluster.client("n1").await.value(insert).await;
     cluster.settle().await;
     for node in cluster.names() {
-        assert_eq!(cluster.number(&node, "SELECT octet_length(v) FROM w").await, 100 << 20);
+        assert_eq!(cluster.number(&node, "SELECT octet_length(v) FROM w").await, 50 << 20);
         let peak = cluster.peak_memory(&node);
-        assert!(peak < (256 + 100) << 20, "{node} took {peak} bytes");
+        assert!(peak < (256 + 50) << 20, "{node} took {peak} bytes");
         let is_free = async || (cluster.status(&node).await["memory_bytes"].as_u64() < Some(160 << 20)).then_some(());
         cluster.until("the memory is free again", is_free).await;
     }

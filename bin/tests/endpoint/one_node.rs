@@ -72,7 +72,10 @@ async fn a_revocation_holds_for_readers_and_for_a_node_that_was_down() {
     owner.value("ALTER DATABASE app SET timezone = 'Asia/Tokyo'").await;
     cluster.start_again("n3", What::Both).await;
     cluster.by_role::<3>().await;
-    cluster.move_to("n3").await;
+    let refused = cluster.ctl("n1", &["writer", "move", "--to", "n3"]).await;
+    has(&refused, "other rights or settings on n3 than here: ann");
+    let forced = cluster.ctl("n1", &["writer", "move", "--to", "n3", "--force"]).await;
+    has(&forced, "exit 0");
     let mut ann = Raw::connect(writer_port, &[("user", "ann")]).await;
     assert_eq!(ann.query("TABLE t").await, "E42501 ZI");
     assert_eq!(

@@ -99,13 +99,14 @@ async fn a_commit_waits_for_the_quorum_on_each_port_unless_its_client_has_asked_
 }
 
 #[tokio::test]
-async fn a_prepared_commit_of_the_own_port_waits_for_the_quorum() {
+async fn the_own_port_prepares_a_transaction_only_for_a_client_that_has_chosen_its_level() {
     let cluster = start(&THREE, "wait-timeout = '3m'").await;
     let [writer, a, b] = &cluster.by_role().await;
     let mut direct = cluster.direct(writer).await;
-    direct
-        .value("BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'g'")
-        .await;
+    let prepare = "Q BEGIN|Q INSERT INTO t VALUES (1)|Q PREPARE TRANSACTION 'g'";
+    has(&direct.run(prepare).await, "E0A000 ZI");
+    direct.value("SET synchronous_commit = remote_write").await;
+    has(&direct.run(prepare).await, "PREPARE TRANSACTION ZI");
     cluster.hold(writer, a).await;
     cluster.hold(writer, b).await;
     direct.send("Q COMMIT PREPARED 'g'").await;

@@ -97,9 +97,11 @@ async fn another_database_takes_writers_only_once_it_is_declared_local() {
         cluster.reconfigure(node, declared).await;
     }
     let [_, next] = &cluster.by_role().await;
-    let mut tests = cluster
-        .until("the database is open", async || connect("test_shop").await.ok())
+    let mut maintenance = cluster
+        .until("the endpoint is back", async || connect("postgres").await.ok())
         .await;
+    maintenance.value("CREATE DATABASE test_sales").await;
+    let mut tests = connect("test_sales").await.unwrap();
     tests.value("CREATE TABLE sale (v int)").await;
     cluster.move_to(next).await;
 }

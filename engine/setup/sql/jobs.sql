@@ -9,7 +9,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock
 AS $$
 DECLARE
     v_port  integer := current_setting('port');
-    v_ports integer[] := string_to_array(p_ports, ',');
+    v_ports integer[] := string_to_array(p_ports, ',')::integer[];
 BEGIN
     PERFORM synapse.require_key(p_key);
     IF EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron') THEN

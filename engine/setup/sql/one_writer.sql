@@ -138,11 +138,16 @@ BEGIN
     ELSIF v_port <> 'self-committing' AND NOT synapse.takes_writes() THEN
         PERFORM synapse.refuse_beside_writer('it is no longer the writer, so this transaction is rolled back');
     END IF;
-    -- What the client has asked for counts, and what the server or the role has by default does not. COMMIT PREPARED
-    -- fires no trigger, so after PREPARE TRANSACTION the level lasts for the session.
+    -- What the client has asked for counts, and what the server or the role has by default does not.
     IF v_level IS NOT NULL AND current_setting('synchronous_commit') NOT IN (v_level, 'remote_apply') THEN
-        PERFORM set_config(name, v_level, current_query() !~* '\mprepare\s+transaction\M')
+        PERFORM set_config(name, v_level, true)
            FROM pg_settings WHERE name = 'synchronous_commit' AND source NOT IN ('client', 'session');
+        -- COMMIT PREPARED fires no trigger, and any session may run it.
+        IF FOUND AND current_query() ~* '(^|;|\*/)\s*prepare\s+transaction\s+e?[''$]' THEN
+            RAISE feature_not_supported USING
+                MESSAGE = 'COMMIT PREPARED on a server''s own port would not wait for the quorum',
+                HINT = format('Use an endpoint, or give these connections options=-csynchronous_commit=%s.', v_level);
+        END IF;
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     -- SET CONSTRAINTS and PREPARE TRANSACTION fire it too, and what follows them may be impossible to undo. A text

@@ -155,7 +155,7 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
             binding.release()
         }
         (FromServer::Error, InternalQuery::WatchRoles) => {
-            binding.relay.transaction.roles = RoleWatch::Failed(Box::new(Problem::of(message)))
+            binding.relay.transaction.roles = RoleWatch::Failed(Box::new(Problem::whole(message)))
         }
         (FromServer::Error, InternalQuery::Tell) => one_node::not_told(binding, message),
         (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {

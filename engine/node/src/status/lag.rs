@@ -77,8 +77,21 @@ fn begin(shared: &Shared, origin: Origin) -> Lsn {
 
 /// Time of the first transaction after `applied` that the journal holds.
 fn oldest(shared: &Shared, origin: Origin, applied: Lsn) -> Option<Hlc> {
-    let block = block_after(shared, origin, |_| applied)?.decode().ok()?;
-    Some(block.transactions.iter().find(|txn| txn.lsn > applied)?.hlc)
+    let block = block_after(shared, origin, |_| applied)?;
+    let header = block.header();
+    // Each request for the status would otherwise hold a huge row twice.
+    if header.first == header.last {
+        return Some(header.last_hlc);
+    }
+    Some(
+        block
+            .decode()
+            .ok()?
+            .transactions
+            .iter()
+            .find(|txn| txn.lsn > applied)?
+            .hlc,
+    )
 }
 
 /// The next block after a position in the log of `origin`. No log is created.
