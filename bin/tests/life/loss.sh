@@ -1,4 +1,5 @@
 # All machines are lost at once, and the archives are what is left.
+soon ctl 1 writer move --to n1
 ctl 1 table set --table pgbench_tellers --policy first-write-wins
 mkdir migrations
 echo 'CREATE TABLE migrated (id int PRIMARY KEY);' >migrations/1_first.sql

@@ -99,12 +99,9 @@ async fn new_members_forward_and_fire(cluster: &mut Cluster) {
     for (cell, old, new) in [("c", "c1", "c2"), ("main", "n1", "n2")] {
         cluster.add_to(cell, new, Server::Own).await;
         let schema = run("pg_dump", &["--schema-only", &cluster.node(old).dsn]).await;
-        cluster
-            .sql_alone(
-                new,
-                &format!("CREATE ROLE clerk ROLE app; CREATE ROLE synapse_trusted ROLE app; {schema}"),
-            )
-            .await;
+        let roles =
+            "CREATE ROLE clerk ROLE app; CREATE ROLE synapse_trusted ROLE app; GRANT CREATE ON DATABASE app TO app";
+        cluster.sql_alone(new, &format!("{roles}; {schema}")).await;
         cluster.until_mode("replicate").await;
         // A node has that mode before its join has ended, and is refused until then.
         let moved = async || {
