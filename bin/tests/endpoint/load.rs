@@ -21,6 +21,7 @@ async fn nodes_that_starve_together_keep_their_writer() {
     let epoch = cluster.status(writer).await["writer"]["epoch"].take();
     for id in 0..5 {
         all.iter().for_each(|pid| signal(*pid, Signal::STOP));
+        // The pause is the fault: half as long again as `failover-after`.
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         all.iter().for_each(|pid| signal(*pid, Signal::CONT));
         client.value(&format!("INSERT INTO t VALUES ({id})")).await;

@@ -1,7 +1,7 @@
 -- The verdicts on extensions: a sentence with the way out for each that a cluster cannot have. It needs nothing to be
 -- installed. `is_of_server`: another server may judge otherwise.
 --
--- Types, functions and rows are replicated, whoever has made them. To run jobs, or to act behind a statement's back, an
+-- Types, functions and rows are replicated, whoever has made them. To run jobs, or to change what a statement does, an
 -- extension has to be preloaded. So such a one needs a verdict.
 SELECT format('the extension %s, which %s; hint: %s', extension, why, hint) AS sentence, is_of_server
   FROM unnest({wanted}) AS extension
