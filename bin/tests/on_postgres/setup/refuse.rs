@@ -78,13 +78,12 @@ async fn a_set_up_by_hand_is_completed_or_told_what_it_lacks() {
         "[endpoint]\nquorum = 'durable'\nroles = { reprot = { pool-size = 2 }, postgres = { pool-size = 1 } }\n[api]";
     let config = changed(&cluster, "n1", "[api]", endpoint);
     let said = check(&config);
-    for part in [
-        "exit Some(1)",
-        "SET synchronous_standby_names = '\"synapsed capture\"'",
-        "role reprot",
-    ] {
-        assert!(said.contains(part) && !said.contains("role postgres"), "{said}");
-    }
+    // The daemon makes itself the synchronous standby of a server that has none.
+    assert!(
+        said.starts_with("exit Some(0)") && said.contains("role reprot"),
+        "{said}"
+    );
+    assert!(!said.contains("role postgres") && !said.contains("ALWAYS"), "{said}");
     cluster.sql("n1", "ALTER SYSTEM SET synchronous_commit = local").await;
     for (names, exit) in [
         ("ANY 1 (\"synapsed capture\", other)", "exit Some(1)"),

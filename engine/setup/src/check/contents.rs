@@ -50,7 +50,7 @@ pub(crate) async fn judge_tables(
         "foreign partitions of replicated tables are not replicated",
     );
     warn(
-        names(&|table| !table.apply_triggers.is_empty()),
+        names(&|table| !table.apply_triggers.is_empty() && table.schema != "synapse"),
         "tables with triggers ENABLE ALWAYS or REPLICA, which fire on applied rows too",
     );
     let hashed = client.query(&sql::hashed_enums(), &[]).await;
