@@ -135,7 +135,10 @@ async fn an_answer_that_is_followed_tells_progress_results_and_the_end() {
         .collect();
     let of = |kind: &str| lines.iter().filter(|line| line.get(kind).is_some()).collect::<Vec<_>>();
     assert_eq!(of("table").len(), 2, "{answer:?}");
-    assert_eq!(lines.last(), Some(&json!({ "done": { "equal": false } })));
+    assert_eq!(
+        lines.last(),
+        Some(&json!({ "done": { "equal": false, "unreplicated": [] } }))
+    );
     let progress = of("progress");
     assert!(
         progress.iter().all(|line| line["progress"]["tables"] == 2),
