@@ -9,6 +9,7 @@ use std::time::{Instant, SystemTime};
 use crate::cells::{self, Cell, Mover};
 use crate::checks::ending::{self, Ending};
 use crate::checks::{Kind, Violation};
+use crate::cluster::Server;
 use crate::faults::Faults;
 use crate::paths::{Logs, Paths};
 use crate::points;
@@ -203,7 +204,7 @@ async fn keep_logs(stage: &Stage, settings: &Settings) {
             (&console, "SHOW SERVERS"),
             (&node.dsn, SESSIONS),
         ] {
-            let mut psql = tokio::process::Command::new(node.pg_bin.join("psql"));
+            let mut psql = tokio::process::Command::new(Server::Major(settings.major).bin().join("psql"));
             psql.args(["-X", dsn, "-c", sql]).env("PGCONNECT_TIMEOUT", "5");
             let shown = psql.output().await.unwrap();
             let [rows, error] = [&shown.stdout, &shown.stderr].map(|it| String::from_utf8_lossy(it));

@@ -12,12 +12,14 @@ use crate::stage::Stage;
 
 const WRITE: &str = "WITH receipt AS (INSERT INTO bulk_receipts VALUES ($1)) \
     INSERT INTO bulk SELECT id, 1 FROM generate_series(1, $2) AS id ON CONFLICT (id) DO UPDATE SET times = bulk.times + 1";
-/// The pause after a commit, for each of its rows. It leaves most of a round to the other workloads.
+const IS_APPLIED: &str = "SELECT synapse.wait_for_peers('5 s')::int::bigint";
+/// The pause once all nodes have a commit, for each of its rows. It leaves most of a round to the other workloads.
 const PAUSE: Duration = Duration::from_micros(45);
 
 pub(super) struct Bulk {
     rows: u32,
-    due: Cell<Instant>,
+    /// `None` until all nodes have the last commit. Slow ones would otherwise fall behind for good.
+    due: Cell<Option<Instant>>,
     history: RefCell<Vec<Receipt>>,
 }
 
@@ -25,7 +27,7 @@ impl Bulk {
     pub(super) fn new(rows: u32) -> Bulk {
         Bulk {
             rows,
-            due: Cell::new(Instant::now()),
+            due: Cell::new(Some(Instant::now())),
             history: RefCell::default(),
         }
     }
@@ -47,13 +49,24 @@ impl Workload for Bulk {
 
     fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
-            if Instant::now() >= self.due.get() {
-                let write = client.call(async |session, token| session.alone(WRITE, &[token, self.rows.into()]).await);
-                let (call, _) = write.await;
-                self.history.borrow_mut().push(Receipt::plain(call));
-                if call.outcome != Outcome::Failed {
+            match self.due.get() {
+                Some(due) if Instant::now() < due => {}
+                Some(_) => {
+                    let write =
+                        client.call(async |session, token| session.alone(WRITE, &[token, self.rows.into()]).await);
+                    let (call, _) = write.await;
+                    self.history.borrow_mut().push(Receipt::plain(call));
+                    if call.outcome != Outcome::Failed {
+                        self.due.set(None);
+                    }
+                }
+                None => {
+                    let (_, rows) = client
+                        .call(async |session, _| session.query(IS_APPLIED, &[]).await)
+                        .await;
+                    let pause = (PAUSE * self.rows).max(Duration::from_secs(2));
                     self.due
-                        .set(Instant::now() + (PAUSE * self.rows).max(Duration::from_secs(2)));
+                        .set(rows.filter(|rows| *rows == [[1]]).map(|_| Instant::now() + pause));
                 }
             }
         })
