@@ -17,11 +17,15 @@ SELECT pg_read_binary_file(current_setting('hba_file'), 0, 16777216, true),
               WHERE name IS NOT NULL AND sourcefile <> current_setting('data_directory') || '/postgresql.auto.conf'
               ORDER BY seqno, place)";
 
-/// A role without `pg_read_all_settings` sees none of these settings.
-const OUTSIDE: &str = "
+/// A role without `pg_read_all_settings` sees none of these settings. A `postgresql.conf` that includes a file from outside
+/// counts too.
+const OUTSIDE: &str = r"
 SELECT file FROM (VALUES ('config_file', $1), ('hba_file', $2), ('ident_file', $3)) AS files (name, file)
   JOIN pg_settings own USING (name) JOIN pg_settings data ON data.name = 'data_directory'
- WHERE own.setting <> data.setting || '/' || file";
+ WHERE CASE WHEN own.setting <> data.setting || '/' || file THEN true
+            WHEN own.name = 'config_file' THEN
+                 encode(pg_read_binary_file(file, 0, 16777216, true), 'escape') ~* '(?n)^\s*include(_dir)?\W+?(/|\.\./)'
+                 OR EXISTS (SELECT FROM pg_settings WHERE NOT starts_with(sourcefile, data.setting || '/')) END";
 
 const SETTINGS: &str = "postgresql.conf";
 const HBA: &str = "pg_hba.conf";
@@ -85,11 +89,15 @@ pub(crate) async fn read(session: &Session, query: &str) -> Result<Vec<Outside>,
     Ok(outside.iter().filter_map(|it| file(it.get(0))).collect())
 }
 
-/// `None` if the file includes others: without them it could let more clients in.
+/// `None` if the file includes others, also by `@`: without them it could let more clients in, or no server would start.
 fn rules(row: &Row, column: usize) -> Option<Vec<u8>> {
     let includes = |line: &[u8]| {
-        let word = line.trim_ascii_start().split(u8::is_ascii_whitespace).next();
-        matches!(word, Some(b"include" | b"include_if_exists" | b"include_dir"))
+        let rule = line.trim_ascii_start().split(|byte| *byte == b'#').next();
+        let mut words = rule
+            .unwrap_or_default()
+            .split(|byte| byte.is_ascii_whitespace() || *byte == b',');
+        matches!(words.next(), Some(b"include" | b"include_if_exists" | b"include_dir"))
+            || words.any(|word| word.starts_with(b"@"))
     };
     let contents: Option<Vec<u8>> = row.get(column);
     contents.filter(|contents| !contents.split(|byte| *byte == b'\n').any(includes))

@@ -23,11 +23,13 @@ const CLEAN_UP: &str = "sed '/^# pitr-restore: begin$/,/^# pitr-restore: end$/d'
 
 /// Settings that turn off the old server's duties, which a copy of it must not take over: archiving into the same
 /// archive, waiting for the old server's standbys, receiving the changes of its subscriptions, and running its jobs.
-const RELIEVED: [(&str, &str); 4] = [
+const RELIEVED: [(&str, &str); 5] = [
     ("archive_mode", "off"),
     ("synchronous_standby_names", ""),
     ("max_logical_replication_workers", "0"),
     ("cron.launch_active_jobs", "off"),
+    // Before 1.6, pg_cron has only this one.
+    ("cron.max_running_jobs", "0"),
 ];
 
 /// The configuration files that a backup lacks. They were outside of the data directory, and it could not read them.
@@ -53,9 +55,7 @@ pub(crate) fn minimal(directory: &Path) -> Result<[(&'static str, String); 3]> {
         ),
         (
             "pg_hba.conf",
-            "# Written by pitr-restore: the old server's is not in the backup.\n\
-             local all all peer\nhost all all 127.0.0.1/32 scram-sha-256\nhost all all ::1/128 scram-sha-256\n"
-                .to_owned(),
+            "# Written by pitr-restore: the old server's is not in the backup.\nlocal all all peer\n".to_owned(),
         ),
         (
             "pg_ident.conf",

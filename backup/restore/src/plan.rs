@@ -125,8 +125,8 @@ impl Plan {
         if !self.lacks_configuration.is_empty() {
             writeln!(
                 f,
-                "MISSING     {}: not in the backup. The server gets default settings, and rules that let every role log in from \
-                 this machine; hint: put the original's rules and settings into the data directory before clients connect",
+                "MISSING     {}: not in the backup. The server gets default settings, and admits only by `peer` on its \
+                 socket; hint: put the original's rules and settings into the data directory before clients connect",
                 self.lacks_configuration.join(", ")
             )?;
         }

@@ -89,3 +89,16 @@ fn a_restore_says_which_configuration_its_backup_lacks() {
         "{said}"
     );
 }
+
+#[test]
+fn a_restored_server_starts_without_a_file_that_its_configuration_has_included_from_outside() {
+    let (store, programs, server) = (place(), Programs::new(), Server::start(Version::V15, 1));
+    let (store, etc) = (store.path().to_str().unwrap(), server.make_directory("etc"));
+    server.append("../etc/tuning.conf", "app.motto = 'tuned'\n");
+    server.append("postgresql.conf", &format!("include '{}/tuning.conf'\n", etc.display()));
+    programs.base(store, &server);
+    std::fs::remove_dir_all(etc).unwrap();
+    let restored = programs.restore(store, &[]);
+    until(&restored, "SELECT pg_get_wal_replay_pause_state()", "paused");
+    assert_eq!(restored.value("SHOW app.motto"), "tuned");
+}
