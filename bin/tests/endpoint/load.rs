@@ -85,3 +85,17 @@ async fn a_large_value_takes_the_memory_limit_and_its_own_size() {
         cluster.until("the memory is free again", is_free).await;
     }
 }
+
+/// The peer takes longer for these rows than a schema change waits for one that makes no progress.
+#[tokio::test]
+async fn a_schema_change_after_a_large_load_waits_for_a_peer_that_makes_progress() {
+    let cluster = start_with(&[Server::Own; 2], "failover-after = '1m', wait-timeout = '3m'").await;
+    let table = "CREATE TABLE w (id int PRIMARY KEY, v text
+            CHECK (CASE current_setting('session_replication_role') WHEN 'replica' THEN pg_sleep(0.1) IS NOT NULL END));
+        ALTER TABLE w OWNER TO app";
+    cluster.ddl(table).await;
+    let mut client = cluster.client("n1").await;
+    let load = "INSERT INTO w SELECT n, repeat('x', 100000) FROM generate_series(1, 360) n";
+    client.value(load).await;
+    client.value("CREATE TABLE afterwards (id int)").await;
+}

@@ -242,6 +242,7 @@ impl Applier {
             mut emptied,
         }: BatchOptions<'_>,
     ) -> Result<BatchResult, Failure> {
+        self.shared.stream.written.fetch_add(1, Ordering::Relaxed);
         emptied.extend(batch.truncated().map(|truncated| Arc::clone(&truncated.table)));
         emptied.retain(|table| lock(&self.kernel).contended(table.id));
         let survivors = values::survivors(&self.shared, &self.kernel, batch).await?;

@@ -1,5 +1,6 @@
 //! Answers what nodes ask about a schema change.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -130,7 +131,10 @@ impl Changes {
         } else if parts::stores_carried(&client).await? {
             return Ok(Reply::Later(obstacle::taken_by_part()));
         }
-        self.last_transaction().await
+        let sent = || *self.shared.stream.sent.borrow();
+        let (before, reply) = (sent(), self.last_transaction().await?);
+        let reads_large_transaction = matches!(reply, Reply::Later(_)) && asker.is_some() && sent() > before;
+        Ok(if reads_large_transaction { Reply::Working } else { reply })
     }
 
     async fn over(&self, turn: Turn) -> Result<Reply, Error> {
@@ -191,6 +195,8 @@ impl Changes {
             wanted: wanted.clone(),
             patience_ms: CATCH_UP_MS,
         };
+        let written = || self.shared.stream.written.load(Ordering::Relaxed);
+        let before = written();
         let answer = tokio::select! {
             answer = ask_one(&self.shared, me, request) => answer?,
             done = async { self.await_applied(wanted).await?; then.await } => return done.map(|()| Reply::Done(None)),
@@ -206,8 +212,8 @@ impl Changes {
                 Reply::Never(obstacle::unfit(me, "it cannot apply an earlier change"))
             }
             Some(why) => Reply::Never(obstacle::unfit(me, &why)),
-            None if retries || self.shared.schema.work.borrow().is_done() => Reply::Later(obstacle::behind(me)),
-            None => Reply::Working,
+            None if !retries && (written() > before || !self.shared.schema.work.borrow().is_done()) => Reply::Working,
+            None => Reply::Later(obstacle::behind(me)),
         })
     }
 }

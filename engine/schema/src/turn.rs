@@ -245,7 +245,8 @@ impl Changes {
                 let reply = self
                     .ask(self.shared.me.node, Question::CatchUp(positions.clone()))
                     .await;
-                if reply != Reply::Later(obstacle::behind(self.shared.me.node)) {
+                let applies_rows = reply == Reply::Working && self.shared.schema.work.borrow().is_done();
+                if !applies_rows && reply != Reply::Later(obstacle::behind(self.shared.me.node)) {
                     return done(reply).map(drop);
                 }
             }
