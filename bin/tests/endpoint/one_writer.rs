@@ -98,6 +98,37 @@ async fn a_commit_waits_for_the_quorum_on_each_port_unless_its_client_has_asked_
     }
 }
 
+/// Capture needs the type's lock, so the daemon ends the commit's wait for the quorum.
+#[tokio::test]
+async fn a_commit_that_locks_a_composite_type_is_not_acknowledged_without_a_quorum() {
+    let cluster = start(&THREE, "wait-timeout = '3m'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let migration = |n| {
+        format!(
+            "Q SET client_min_messages = error; CREATE TYPE pair{n} AS (x int); CREATE TABLE pairs{n} (p pair{n});
+             INSERT INTO pairs{n} VALUES (ROW(1)); SELECT pg_advisory_xact_lock_shared(1)"
+        )
+    };
+    let mut direct = cluster.direct(writer).await;
+    direct.send(&migration(1)).await;
+    has(&direct.read("E").await, "N57P01");
+    cluster.equal(&["pairs1"]).await;
+
+    // The peers have to answer the schema change, and are cut off before its commit.
+    let (mut client, mut holder) = (cluster.client(a).await, cluster.direct(writer).await);
+    holder.value("SELECT pg_advisory_lock(1)").await;
+    client.send(&migration(2)).await;
+    let held = "SELECT count(*) FROM pg_locks WHERE (locktype, classid, objid, granted) = ('advisory', 0, 1, false)";
+    cluster.until_value(writer, held, "1").await;
+    cluster.hold(writer, a).await;
+    cluster.hold(writer, b).await;
+    holder.value("SELECT pg_advisory_unlock(1)").await;
+    let waits_again = format!("{WAITING} AND query LIKE '%synapse-quorum%'");
+    cluster.until_value(writer, &waits_again, "1").await;
+    cluster.resume_all().await;
+    has(&client.read("Z").await, "SELECT 1 ZI");
+}
+
 #[tokio::test]
 async fn the_own_port_prepares_a_transaction_only_for_a_client_that_has_chosen_its_level() {
     let cluster = start(&THREE, "wait-timeout = '3m'").await;

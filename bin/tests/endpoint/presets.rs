@@ -133,19 +133,25 @@ async fn nothing_leads_around_a_table(cluster: &Cluster, app: &mut Raw) {
     let mut report = Raw::connect(cluster.port("n1"), &[("user", "report")]).await;
     assert_eq!(report.value("SELECT count(*) FROM around.asks").await, "0");
     has(&report.query("TABLE around.shows").await, "E42501");
-    // What exists keeps its rights, with a warning.
-    for sql in [
-        "REVOKE SELECT ON around.revoked FROM report",
-        "ALTER VIEW around.asks RESET (security_invoker)",
-        "CREATE OR REPLACE VIEW around.plain AS SELECT id FROM around.wage",
+    // A statement that opens a way around a table closes it too. One that was granted by hand stays.
+    app.value("GRANT SELECT ON around.shows TO report").await;
+    for (sql, closed) in [
+        ("REVOKE SELECT ON around.revoked FROM report", "of_revoked"),
+        ("ALTER VIEW around.asks RESET (security_invoker)", "asks"),
+        (
+            "CREATE OR REPLACE VIEW around.plain AS SELECT id FROM around.wage",
+            "plain",
+        ),
     ] {
-        has(&app.query(sql).await, "N01000");
+        has(&app.query(sql).await, "N00000");
+        has(&report.query(&format!("TABLE around.{closed}")).await, "E42501");
     }
     let leaks = "SELECT string_agg(it, '; ') FROM synapse.preset_leaks() AS it";
     cluster.settle().await;
-    cluster.ddl(&cluster.value("n1", leaks).await.unwrap()).await;
-    has(&report.query("TABLE around.of_revoked").await, "E42501");
-    assert_eq!(cluster.value("n1", leaks).await, None);
+    for node in cluster.names() {
+        let left = cluster.value(&node, leaks).await;
+        assert_eq!(left.as_deref(), Some("REVOKE SELECT ON around.shows FROM report"));
+    }
 }
 
 async fn is_rotated_and_dropped(cluster: &Cluster, writer: &str, other: &str) {
@@ -166,7 +172,7 @@ async fn is_rotated_and_dropped(cluster: &Cluster, writer: &str, other: &str) {
 }
 
 async fn is_told_and_recorded(cluster: &Cluster, app: &mut Raw) {
-    has(&app.query("ALTER TABLE open ENABLE ROW LEVEL SECURITY").await, "N01000");
+    has(&app.query("ALTER TABLE open ENABLE ROW LEVEL SECURITY").await, "N00000");
     let mut admin = Raw::connect(cluster.port("n1"), &[("user", "postgres")]).await;
     for sql in [
         "GRANT pg_write_all_data TO report WITH ADMIN OPTION",

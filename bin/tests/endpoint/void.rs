@@ -129,22 +129,23 @@ async fn a_write_behind_a_stable_function_happens_once() {
     let mut cluster = start_with(&THREE, KEYS).await;
     let code = "SET ROLE app; CREATE TABLE fees (v int);
         CREATE FUNCTION charge() RETURNS int LANGUAGE sql AS 'INSERT INTO fees VALUES (1) RETURNING v';
-        CREATE FUNCTION price() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN charge(); END'";
+        CREATE FUNCTION price() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN charge(); END';
+        CREATE FUNCTION by_name(f text, OUT v int) STABLE LANGUAGE plpgsql
+            AS $$ BEGIN EXECUTE format('SELECT %I()', f) INTO v; END $$";
     let nodes @ [writer, a, _] = &cluster.by_role().await;
     let mut client = cluster.client(a).await;
     client.value(code).await;
     cluster.until_catalogue_is_current().await;
-    has(
-        &lose(&mut cluster, nodes, &["SELECT price()"]).await[0].read("Z").await,
-        "SELECT 1 ZI",
-    );
+    for mut client in lose(&mut cluster, nodes, &["SELECT price()", "SELECT by_name('charge')"]).await {
+        has(&client.read("Z").await, "SELECT 1 ZI");
+    }
     cluster.start_again(writer, What::Both).await;
     cluster.resume_all().await;
     cluster
-        .until_value(writer, "SELECT count(*) FROM synapse.voided", "1")
+        .until_value(writer, "SELECT count(*) FROM synapse.voided", "2")
         .await;
     cluster.equal(&["fees"]).await;
-    assert_eq!(client.value("SELECT count(*) FROM fees").await, "1");
+    assert_eq!(client.value("SELECT count(*) FROM fees").await, "2");
 }
 
 /// No endpoint learns the id of such a commit. Arriving late, it would overwrite what was acknowledged since.
@@ -157,22 +158,29 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
         .value("CREATE PROCEDURE pay(int) LANGUAGE sql AS 'UPDATE t SET v = v + 100 WHERE id IN ($1, -$1)'")
         .await;
     client
-        .value("INSERT INTO t SELECT n, 0 FROM generate_series(-3, 3) n")
+        .value("INSERT INTO t SELECT n, 0 FROM generate_series(-5, 5) n")
         .await;
     cluster.settle().await;
     cluster.hold(writer, a).await;
     cluster.hold(writer, b).await;
     let mut in_doubt = Vec::new();
-    for script in [
-        "P CALL pay(1)|B|E|S",
-        "Q DO 'BEGIN CALL pay(2); COMMIT; END'",
-        "Q UPDATE t SET v = 100 WHERE id = 3; UPDATE t SET v = 100 WHERE id = -3",
+    for (before, script) in [
+        ("SELECT", "P CALL pay(1)|B|E|S"),
+        ("SELECT", "Q DO 'BEGIN CALL pay(2); COMMIT; END'"),
+        (
+            "SELECT",
+            "Q UPDATE t SET v = 100 WHERE id = 3; UPDATE t SET v = 100 WHERE id = -3",
+        ),
+        ("BEGIN; CALL pay(4)", "Q SELECT; COMMIT"),
+        ("BEGIN; CALL pay(5)", "Q COMMIT AND CHAIN"),
     ] {
-        in_doubt.push(cluster.client(a).await);
-        in_doubt.last_mut().unwrap().send(script).await;
+        let mut client = cluster.client(a).await;
+        client.value(before).await;
+        client.send(script).await;
+        in_doubt.push(client);
     }
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    cluster.until_value(writer, waiting, "3").await;
+    cluster.until_value(writer, waiting, "5").await;
     cluster.kill(writer, What::Engine).await;
     cluster.kill(writer, What::Postgres).await;
     for mut client in in_doubt {
@@ -182,59 +190,38 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
     cluster.start_again(writer, What::Both).await;
     cluster.resume_all().await;
     cluster
-        .until_value(writer, "SELECT count(*) FROM synapse.voided", "3")
+        .until_value(writer, "SELECT count(*) FROM synapse.voided", "5")
         .await;
     for node in nodes {
         cluster
-            .until_value(node, "SELECT string_agg(v::text, '' ORDER BY id) FROM t", "0000111")
+            .until_value(node, "SELECT string_agg(v::text, '' ORDER BY id) FROM t", "00000011111")
             .await;
     }
 }
 
 #[tokio::test]
-async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
+async fn a_truncate_arrives_late_also_from_a_function_and_other_locks_make_no_commit_late() {
     let mut cluster = start_with(&THREE, KEYS).await;
-    cluster
-        .ddl("SET ROLE app; CREATE FUNCTION wipe() RETURNS void LANGUAGE sql AS 'TRUNCATE t'")
-        .await;
-    let nodes @ [writer, a, _] = &cluster.by_role().await;
-    let mut clients = lose(
-        &mut cluster,
-        nodes,
-        &["BEGIN; TRUNCATE t; INSERT INTO t VALUES (1); COMMIT"],
-    )
-    .await;
-    cluster.client(a).await.value("INSERT INTO t VALUES (2)").await;
-    cluster.start_again(writer, What::Both).await;
-    cluster.resume_all().await;
-    assert_eq!(clients[0].read("Z").await, "N01000 COMMIT ZI");
-
-    let nodes @ [writer, a, _] = &cluster.by_role().await;
-    let mut clients = lose(&mut cluster, nodes, &["SELECT wipe()"]).await;
-    has(&clients[0].read("Z").await, "SELECT 1 ZI");
-    clients[0].value("INSERT INTO t VALUES (3)").await;
-    cluster.start_again(writer, What::Both).await;
-    cluster.resume_all().await;
-    cluster
-        .until_problem(writer, "truncated public.t; hint: resync this node")
-        .await;
-    let is_refused = async || {
-        cluster
-            .ctl(a, &["writer", "show"])
-            .await
-            .contains("cannot undo")
-            .then_some(())
-    };
-    cluster.until("it cannot become the writer", is_refused).await;
-    has(
-        &cluster
-            .ctl(writer, &["node", "join", "--from", a, "--replace-local", "--confirm"])
-            .await,
-        "exit 0",
-    );
-    cluster.until_ready().await;
-    cluster.equal(&["t"]).await;
-    assert_eq!(cluster.number(writer, "SELECT sum(id) FROM t").await, 3);
+    let code = "SET ROLE app; CREATE FUNCTION wipe() RETURNS void LANGUAGE sql AS 'TRUNCATE t';
+        CREATE TABLE locked (v int)";
+    cluster.ddl(code).await;
+    for (round, truncates) in ["TRUNCATE t", "SELECT wipe()"].into_iter().enumerate() {
+        let nodes @ [writer, a, _] = &cluster.by_role().await;
+        cluster.until_catalogue_is_current().await;
+        let late = format!("BEGIN; {truncates}; INSERT INTO t VALUES (1); COMMIT");
+        let void = "BEGIN; LOCK locked; SET CONSTRAINTS ALL DEFERRED; INSERT INTO locked VALUES (1); COMMIT";
+        let mut clients = lose(&mut cluster, nodes, &[&late, void]).await;
+        assert_eq!(clients[1].read("Z").await, "COMMIT ZI");
+        let later = format!("INSERT INTO t VALUES ({})", 10 + round);
+        cluster.client(a).await.value(&later).await;
+        cluster.start_again(writer, What::Both).await;
+        cluster.resume_all().await;
+        assert_eq!(clients[0].read("Z").await, "N01000 COMMIT ZI");
+        cluster.until_ready().await;
+    }
+    cluster.equal(&["t", "locked"]).await;
+    assert_eq!(cluster.number("n1", "SELECT sum(id) FROM t").await, 12);
+    assert_eq!(cluster.number("n1", "SELECT count(*) FROM locked").await, 2);
 }
 
 #[tokio::test]

@@ -41,8 +41,10 @@ BEGIN
     IF current_setting('synchronous_standby_names') = '' OR current_setting('synapse.ddl_replicates', true) <> '' THEN
         RETURN false;
     ELSIF p_look THEN
-        IF EXISTS (SELECT FROM pg_locks
-                    WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode = 'AccessExclusiveLock') THEN
+        -- LOCK TABLE and temporary tables take such locks too. TRUNCATE writes its table's row of pg_class.
+        IF EXISTS (SELECT FROM pg_locks LEFT JOIN pg_class c ON c.oid = relation
+                    WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode = 'AccessExclusiveLock'
+                      AND (relpersistence = 'p' AND age(c.xmin) <= 0 OR synapse.ddl_way() <> 'replicate')) THEN
             RETURN false;
         END IF;
     END IF;
@@ -151,7 +153,8 @@ AS $$
 $$;
 
 -- A commit keeps its locks while it waits for capture. If decoding needs one, neither would ever go on. Returns the
--- processes that it has released.
+-- processes that it has released. An endpoint waits again. A client of the own port would be told of a commit that no
+-- quorum has, so its session ends.
 CREATE OR REPLACE FUNCTION synapse.free_capture(p_key bytea) RETURNS SETOF int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -162,7 +165,13 @@ BEGIN
          WHERE r.sync_priority > 0 AND a.wait_event_type = 'Lock' AND pg_get_userbyid(a.usesysid) = session_user
         UNION SELECT unnest(pg_blocking_pids(w.pid)) FROM waiting w)
     SELECT w.pid FROM waiting w, pg_stat_get_activity(w.pid) a
-     WHERE CASE WHEN a.wait_event = 'SyncRep' THEN pg_cancel_backend(a.pid) END;
+     WHERE CASE WHEN a.wait_event IS DISTINCT FROM 'SyncRep' THEN false
+                WHEN a.backend_type = 'client backend'
+                     AND EXISTS (SELECT FROM pg_locks l
+                                  WHERE (locktype, classid, objid, objsubid, l.pid, mode)
+                                        = ('advisory', {lock own_write}, 2, w.pid, 'ShareLock'))
+                THEN pg_terminate_backend(a.pid)
+                ELSE pg_cancel_backend(a.pid) END;
 END $$;
 
 REVOKE ALL ON FUNCTION synapse.require_all_standbys, synapse.follow_password,

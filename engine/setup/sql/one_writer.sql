@@ -96,6 +96,26 @@ BEGIN
     END IF;
 END $$;
 
+-- An endpoint calls it in a transaction block, before a text that may commit. No trigger has seen the writes so far.
+CREATE OR REPLACE FUNCTION synapse.mark_at_commit() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('synapse.port', true) = 'writer' THEN
+        PERFORM set_config('synapse.port', 'self-committing', false);
+        PERFORM synapse.at_commit('commit_as_writer')
+          WHERE pg_current_xact_id_if_assigned() IS NOT NULL AND current_setting('transaction_read_only') = 'off';
+    END IF;
+END $$;
+
+-- Only a warning tells an endpoint that a commit has not waited for its quorum.
+CREATE OR REPLACE FUNCTION synapse.send_warnings() RETURNS text
+LANGUAGE sql
+AS $$
+    SELECT pg_catalog.set_config('client_min_messages', 'warning', true)
+     WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.=) 'error'
+$$;
+
 -- Each table has it. It does not fire for an endpoint's connections to the writer, or for replicated rows.
 CREATE OR REPLACE FUNCTION synapse.before_write() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -149,13 +169,14 @@ BEGIN
                 HINT = format('Use an endpoint, or give these connections options=-csynchronous_commit=%s.', v_level);
         END IF;
     END IF;
+    PERFORM synapse.send_warnings();
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     -- SET CONSTRAINTS and PREPARE TRANSACTION fire it too, and what follows them may be impossible to undo. A text
     -- that only has such a word loses no more than that: its commit is late at a failover, and not void.
     IF concat(v_context, current_query()) ~* '\m(constraints|prepare)\M' THEN
         PERFORM synapse.note('commit_as_writer', NULL);
     ELSIF v_level IS NOT NULL AND synapse.noted('has_truncated', NULL) IS NULL THEN
-        PERFORM synapse.provisional(false);
+        PERFORM synapse.provisional(v_port = 'self-committing');
     END IF;
     RETURN NULL;
 END $$;

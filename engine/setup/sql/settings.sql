@@ -43,15 +43,28 @@ AS $$
 DECLARE
     v_lines pg_file_settings[] := ARRAY(SELECT f FROM pg_file_settings f);
     v_wrong text := (SELECT concat(sourcefile || ':' || sourceline || ': ', error)
-                       FROM unnest(v_lines) f WHERE f.name IS NULL LIMIT 1);
+                       FROM unnest(v_lines) f
+                      -- That one is about a line that was removed.
+                      WHERE f.name IS NULL AND error !~ 'cannot be changed without restarting' LIMIT 1);
 BEGIN
     -- The server has not read on behind it, so settings would seem to be gone.
     IF v_wrong IS NOT NULL THEN
         RAISE config_file_error USING MESSAGE = format('the server cannot read its configuration: %s', v_wrong);
     END IF;
     RETURN QUERY SELECT DISTINCT ON (1) lower(f.name), setting, sourcefile LIKE '%/postgresql.auto.conf'
-                   FROM unnest(v_lines) f ORDER BY 1, seqno DESC;
+                   FROM unnest(v_lines) f WHERE f.name IS NOT NULL ORDER BY 1, seqno DESC;
 END $$;
+
+-- The settings that the daemon needs, and that the server would not have after a restart.
+CREATE OR REPLACE FUNCTION synapse.lost_at_restart() RETURNS text[]
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT ARRAY(SELECT format('%s = %s', name, setting)
+                   FROM (VALUES ('wal_level', '^logical$'), ('track_commit_timestamp', '^(on|t|y|1)'),
+                                ('max_wal_senders', '[1-9]'), ('max_replication_slots', '[1-9]')) AS v (name, wanted)
+                   JOIN pg_settings USING (name) LEFT JOIN synapse.file_settings() USING (name)
+                  WHERE source <> 'command line' AND coalesce(value, boot_val) !~* wanted)
+$$;
 
 -- No function can run ALTER SYSTEM. So this one lends the right to the daemon, and returns the statement to run.
 CREATE OR REPLACE FUNCTION synapse.plan_setting(p_key bytea, p_name text, p_value text) RETURNS text

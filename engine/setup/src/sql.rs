@@ -152,7 +152,7 @@ const TRIGGER: &str = r"regexp_replace(regexp_replace(pg_get_triggerdef(t.oid),
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 27] = [
+const DDL: [&str; 28] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scripts.sql"),
     include_str!("../sql/ddl/scan.sql"),
@@ -173,6 +173,7 @@ const DDL: [&str; 27] = [
     include_str!("../sql/ddl/presets.sql"),
     include_str!("../sql/ddl/trust.sql"),
     include_str!("../sql/ddl/oids.sql"),
+    include_str!("../sql/ddl/unfit.sql"),
     include_str!("../sql/import.sql"),
     // In an upgrade its event triggers fire for the rest of this script, so all that they call comes before it.
     include_str!("../sql/ddl/capture.sql"),
@@ -209,6 +210,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.all_oids, synapse.take_oids, synapse.is_importing, \
     synapse.end_own_writes, synapse.cell_settings, synapse.file_settings, synapse.plan_setting, synapse.end_settings, \
     synapse.configuration_files, synapse.take_jobs, synapse.job_settings, synapse.unloaded_workers, \
+    synapse.lost_at_restart, \
     synapse.full_tablespaces, \
     synapse.share_publications, synapse.may_read_feeds, synapse.may_read_feed_of";
 

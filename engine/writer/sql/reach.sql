@@ -137,13 +137,14 @@ leads (how, name, space, kind, what) AS (
     SELECT 'call', proname, pronamespace, 'immutable', ''
       FROM own
      WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
-    -- Only a volatile function can write, and any other can call it.
+    -- Only a volatile function can write. Any other can call it, also by a name that it computes.
     UNION ALL
     SELECT 'call', proname, pronamespace, 'writes', ''
       FROM own
      WHERE provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto')
        AND (lanname NOT IN ('sql', 'plpgsql') OR prosqlbody::text ~ ':commandType [2-5] '
-            OR prosrc ~* '\m(insert|update|delete|merge|truncate|copy|execute)\M')
+            OR prosrc ~* '\m(insert|update|delete|merge|truncate|copy)\M')
+        OR lanname NOT IN ('c', 'internal') AND (lanname NOT IN ('sql', 'plpgsql') OR prosrc ~* '\mexecute\M')
     UNION ALL SELECT 'read', relname, relnamespace, 'unlogged', '' FROM unlogged JOIN pg_class ON oid = relation
     -- Nor has a peer the positions of sequences, or large objects.
     UNION ALL

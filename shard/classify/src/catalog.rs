@@ -8,7 +8,7 @@ use synapse_shard_sql::Tables;
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};
-use crate::{Code, Control, Effect, Leaves, Reach, SessionEffect, Suspicion, Use};
+use crate::{Code, Control, Effect, Leaves, Reach, SessionEffect, Suspicion, Unreplicated, Use};
 
 /// Each node has its own values in these columns of a row.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
@@ -112,6 +112,13 @@ impl Catalog {
             (Leaves::WRITES_LARGE_OBJECT, SessionEffect::WritesLargeObject),
             (Leaves::CHANGES_ROLES, SessionEffect::ChangesRoles),
             (Leaves::MOVES_SEQUENCE, SessionEffect::MovesSequence),
+            (Leaves::LOCKS, SessionEffect::LocksUntilCommit),
+            (Leaves::TRUNCATES, SessionEffect::Truncates),
+            (Leaves::MARKS_INDEX, SessionEffect::MarksIndex),
+            (
+                Leaves::EXPLAINS_TABLE,
+                SessionEffect::Unreplicated(Unreplicated::ExplainedTable),
+            ),
             (Leaves::DRAWS, SessionEffect::Draws),
             (Leaves::READS_LAST_VALUE, SessionEffect::LastValue),
             (Leaves::CREATES_SLOT, SessionEffect::CreatesSlot),

@@ -200,6 +200,9 @@ impl Code {
             if changes_roles(&words[at..]) {
                 self.own |= Leaves::CHANGES_ROLES;
             }
+            if explains_table(&words[at..]) {
+                self.own |= Leaves::EXPLAINS_TABLE;
+            }
             self.names(if writes { Use::Write } else { Use::Read }, name);
             if rest.first() == Some(&"(") {
                 self.names(Use::Call, name);
@@ -238,6 +241,8 @@ impl Code {
             ("current_user" | "current_role" | "user" | "current_schema", _) => self.own |= Leaves::READS_SESSION,
             ("nextval" | "setval" | "restart", _) => self.own |= Leaves::MOVES_SEQUENCE,
             ("execute", _) => self.own |= Leaves::OPAQUE,
+            ("truncate", _) => self.own |= Leaves::TRUNCATES,
+            ("cluster", _) if rest.contains(&"using") => self.own |= Leaves::MARKS_INDEX,
             ("create" | "listen" | "unlisten" | "prepare" | "deallocate" | "discard", _)
             | ("into", ["temp" | "temporary", ..])
             | ("with", ["hold", ..]) => self.own |= Leaves::HOLDS,
@@ -278,6 +283,25 @@ fn changes_roles(words: &[&str]) -> bool {
             | ["comment", "on", "role" | "database", ..]
             | ["create" | "alter" | "drop" | "on", "event", "trigger", ..]
     )
+}
+
+/// Whether these words begin an `EXPLAIN ANALYZE` that creates a lasting table. Outside of a literal, `INTO` names a
+/// variable.
+fn explains_table(words: &[&str]) -> bool {
+    let (is_literal, rest) = match words {
+        ["'", "explain", rest @ ..] => (true, rest),
+        ["explain", rest @ ..] => (false, rest),
+        _ => return false,
+    };
+    let statement = rest.split(|word| matches!(*word, "'" | ";")).next().unwrap_or_default();
+    let creates = |words: &[&str]| match words {
+        ["create", "table" | "unlogged" | "materialized", _] => true,
+        [before, "into", next] => {
+            is_literal && !matches!(*before, "insert" | "merge") && !matches!(*next, "temp" | "temporary" | "local")
+        }
+        _ => false,
+    };
+    statement.contains(&"analyze") && statement.windows(3).any(creates)
 }
 
 /// What a text that is not parsed may do that no replication sees. Its key words are found in lower or in upper case.

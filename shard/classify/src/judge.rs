@@ -192,7 +192,9 @@ impl Judge<'_> {
             | Node::MergeStmt(_) => self.query(node),
             Node::TransactionStmt(statement) => {
                 let effect = transaction(statement);
-                self.leaves((effect == Effect::Begin).then_some(SessionEffect::Begins), effect)
+                let begins = (effect == Effect::Begin).then_some(SessionEffect::Begins);
+                let prepares = (statement.kind == Kind::TRANS_STMT_PREPARE).then_some(SessionEffect::Prepares);
+                self.leaves(begins.or(prepares), effect)
             }
             Node::VariableSetStmt(statement) => {
                 self.changes(statement.name());
@@ -301,7 +303,13 @@ impl Judge<'_> {
                 self.leaves([SessionEffect::Unreplicated(Unreplicated::Tablespace)], Effect::Utility)
             }
             Node::DropStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Utility),
+            Node::ClusterStmt(cluster) if cluster.indexname().is_some() => {
+                self.leaves([SessionEffect::Maintenance, SessionEffect::MarksIndex], Effect::Utility)
+            }
             Node::VacuumStmt(_) | Node::ClusterStmt(_) => self.leaves([SessionEffect::Maintenance], Effect::Utility),
+            Node::ReindexStmt(reindex) if reindex.params().iter().any(|it| it.defname() == Some("tablespace")) => {
+                self.leaves([SessionEffect::Unreplicated(Unreplicated::MovedIndex)], Effect::Utility)
+            }
             Node::ReindexStmt(_) => {
                 self.leaves([SessionEffect::Maintenance, SessionEffect::Reindexes], Effect::Utility)
             }
@@ -421,7 +429,7 @@ fn creates_table(explain: &ExplainStmt) -> bool {
     runs && into.and_then(|into| into.rel()).is_some_and(|it| !is_temporary(it))
 }
 
-/// Whether a statement changes only roles or a database. It fires no event trigger, and runs no code.
+/// Whether a statement changes only roles, a database or a tablespace. It fires no event trigger, and runs no code.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "PostgreSQL has hundreds of kinds of nodes"
@@ -448,6 +456,7 @@ fn is_about_roles(node: Node<'_>) -> bool {
         object,
         ObjectType::OBJECT_ROLE
             | ObjectType::OBJECT_DATABASE
+            | ObjectType::OBJECT_TABLESPACE
             | ObjectType::OBJECT_PARAMETER_ACL
             | ObjectType::OBJECT_EVENT_TRIGGER
     )

@@ -94,6 +94,14 @@ impl Leaves {
     pub const CATALOGUE: Self = Leaves(1 << 22);
     /// The code may write rows, even if it is called by what cannot: a `STABLE` function, an operator, a policy.
     pub const WRITES: Self = Leaves(1 << 23);
+    /// The code may truncate a table.
+    pub(crate) const TRUNCATES: Self = Leaves(1 << 24);
+    /// The code may run `CLUSTER … USING`.
+    pub(crate) const MARKS_INDEX: Self = Leaves(1 << 25);
+    /// The code may create a table by `EXPLAIN ANALYZE`.
+    pub(crate) const EXPLAINS_TABLE: Self = Leaves(1 << 26);
+    /// The code may take an advisory lock for its transaction.
+    pub(crate) const LOCKS: Self = Leaves(1 << 27);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {
@@ -118,7 +126,8 @@ impl Leaves {
             "pg_create_logical_replication_slot" | "pg_copy_logical_replication_slot" => Self::CREATES_SLOT,
             "setseed" | "dblink_connect" | "dblink_connect_u" => Self::PINS,
             "execute_with_quorum" | "query_to_xml" | "query_to_xml_and_xmlschema" | "ts_stat" => Self::OPAQUE,
-            _ if name.starts_with("pg_") && name.contains("_advisory_") && !name.contains("_xact_") => Self::HOLDS,
+            _ if name.starts_with("pg_") && name.contains("_advisory_xact_") => Self::LOCKS,
+            _ if name.starts_with("pg_") && name.contains("_advisory_") => Self::HOLDS,
             _ if LARGE_OBJECT_WRITERS.iter().any(|(writer, _)| *writer == name) => Self::WRITES_LARGE_OBJECT,
             _ => Self::NOTHING,
         }

@@ -150,7 +150,8 @@ impl Judge<'_> {
     fn may_use(&mut self, how: Use, name: &str) {
         let leaves = self.catalog.leaves(how, name).unwrap_or_default();
         let lasting = Leaves::PINS | Leaves::RESETS | Leaves::MAY_RESET | Leaves::CHANGES_ROLES;
-        self.code |= leaves.without(lasting | Leaves::WRITES_LARGE_OBJECT | Leaves::CREATES_SLOT);
+        self.code |=
+            leaves.without(lasting | Leaves::WRITES_LARGE_OBJECT | Leaves::CREATES_SLOT | Leaves::EXPLAINS_TABLE);
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {
@@ -190,7 +191,9 @@ impl Judge<'_> {
             ("pg_export_snapshot", _) => self.leaves([SessionEffect::SharesSnapshot], Effect::Local),
             ("pg_notify", _) => self.leaves([SessionEffect::Signals], Effect::Write),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
-            _ if is_advisory && name.contains("_xact_") => Effect::Local,
+            _ if is_advisory && name.contains("_xact_") => {
+                self.leaves([SessionEffect::LocksUntilCommit], Effect::Local)
+            }
             _ if is_advisory && name.contains("_unlock") => {
                 self.leaves([SessionEffect::Unpins, SessionEffect::Unlocks], Effect::Local)
             }

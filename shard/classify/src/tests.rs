@@ -95,9 +95,10 @@ fn what_outlives_the_transaction_leaves_a_trace() {
             Some(SessionEffect::Set("app.t".to_owned())),
         ),
         (
-            "SELECT set_config('a.b', b, true), pg_advisory_xact_lock(1) FROM t",
+            "SELECT set_config('a.b', b, true) FROM t",
             Some(SessionEffect::MayReset(Some("a.b".to_owned()))),
         ),
+        ("SELECT pg_advisory_xact_lock(1)", Some(SessionEffect::LocksUntilCommit)),
         (
             "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
             None,

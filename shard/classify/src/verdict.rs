@@ -60,6 +60,10 @@ pub enum SessionEffect {
     Locks,
     /// The statement releases such a lock.
     Unlocks,
+    /// The statement may take an advisory lock for its transaction.
+    LocksUntilCommit,
+    /// `PREPARE TRANSACTION`.
+    Prepares,
     /// The statement may change roles, or the settings and grants of the database.
     ChangesRoles,
     /// The statement may move a sequence otherwise than by a column's default.
@@ -100,6 +104,10 @@ pub enum SessionEffect {
     Maintenance,
     /// It may make an invalid index valid.
     Reindexes,
+    /// It may mark an index as the one that its table is clustered on.
+    MarksIndex,
+    /// The statement's code may truncate a table, which cannot be undone.
+    Truncates,
     /// The statement may run the application's code. The connection is cleaned before another client gets it.
     Taint,
     /// A cached plan may keep a value of this session.
@@ -127,6 +135,8 @@ pub enum Unreplicated {
     Tablespace,
     /// `EXPLAIN ANALYZE` of a statement that creates a table. No event trigger fires for it.
     ExplainedTable,
+    /// `REINDEX (TABLESPACE …)`.
+    MovedIndex,
     /// A write of a system catalogue.
     Catalogue,
 }

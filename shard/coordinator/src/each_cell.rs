@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{SessionEffect, Verdict};
-use synapse_shard_relay::{Problem, Row, handover};
+use synapse_shard_relay::{Problem, Row, handover, one_node};
 use synapse_shard_sql::Route;
 
 use crate::branches::ask::{Failure, refusal};
@@ -27,9 +27,9 @@ const INVALID_INDEX: &str = "SELECT CAST(indexrelid AS pg_catalog.regclass) FROM
 /// What the other cells have to run.
 #[derive(Debug)]
 pub(crate) struct Maintenance {
-    /// The last one is the client's.
+    /// The client's, and what goes around it.
     queries: Vec<String>,
-    /// Whether that is `REINDEX`.
+    /// Whether the client's is `REINDEX`.
     reindexes: bool,
 }
 
@@ -40,11 +40,14 @@ pub(crate) fn begin(turn: &mut Turn<'_>, route: &Route, sql: &[u8], verdict: Opt
     }
     turn.binding.drain()?;
     turn.state.progress.has_run_in_each_cell = true;
-    let changes_no_rows = verdict.is_some_and(|verdict| verdict.session_effects.contains(&SessionEffect::Maintenance));
+    let has = |effect| verdict.is_some_and(|verdict| verdict.session_effects.contains(&effect));
+    let changes_no_rows = has(SessionEffect::Maintenance);
     match str::from_utf8(sql) {
         Ok(sql) if route.is_lone && turn.exchange().is_outside_transaction() => {
-            let setting = changes_no_rows.then_some("SET synchronous_commit = local");
-            let queries = setting.into_iter().chain([sql]).map(String::from).collect();
+            let setting = changes_no_rows.then(|| "SET synchronous_commit = local".to_owned());
+            let look = |more| has(SessionEffect::MarksIndex).then(|| one_node::follow_roles("", more));
+            let queries = [setting, look(true), Some(sql.to_owned()), look(false)];
+            let queries = queries.into_iter().flatten().collect();
             Err(turn
                 .pause(Task::EachCell(Maintenance {
                     queries,

@@ -1,6 +1,6 @@
 //! What is known of a transaction's commit.
 
-use synapse_shard_classify::Effect;
+use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
 use crate::backend::{Answer, InternalQuery};
 use crate::state::Status;
@@ -12,6 +12,9 @@ const COMMIT_ID: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_
 /// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
 const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
     OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
+/// For a transaction block that the next statement may end. A node of version 0.3.0 lacks the function.
+const MARK_AT_COMMIT: &str = "DO $$ BEGIN IF pg_catalog.to_regproc('synapse.mark_at_commit') IS NOT NULL \
+    THEN PERFORM synapse.mark_at_commit(); END IF; END $$";
 
 /// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,16 +100,23 @@ pub fn runs(binding: &mut Binding<'_>, effect: Effect) -> Sent {
 
 /// The next statement may commit rows by itself, where no commit id can be asked for. So a trigger makes its commits
 /// provisional (`engine/setup/sql/one_writer.sql`). Otherwise they could arrive after a failover, over later rows.
-pub(crate) fn leave_marks_to_server(binding: &mut Binding<'_>) -> Sent {
-    let backend = &binding.backend;
-    if !backend.provisional || backend.marks_commits || !binding.relay.exchange.is_outside_transaction() {
+pub(crate) fn leave_marks_to_server(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
+    let (backend, exchange) = (&binding.backend, &binding.relay.exchange);
+    // A prepared transaction is never void, and would keep the trigger's table locked.
+    if !backend.provisional || backend.marks_commits || verdict.session_effects.contains(&SessionEffect::Prepares) {
         return Ok(());
     }
-    binding.drain()?;
-    binding.backend.marks_commits = true;
-    let sql = "SET synapse.port = 'self-committing'";
-    binding.backend.internal_query(InternalQuery::Restore, sql);
-    Err(Stalled)
+    if verdict.effect == Effect::Unknown && exchange.block == Status::InBlock {
+        binding.backend.marks_commits = true;
+        binding.run(MARK_AT_COMMIT);
+    } else if verdict.commits_rows && exchange.is_outside_transaction() {
+        binding.drain()?;
+        binding.backend.marks_commits = true;
+        let sql = "SET synapse.port = 'self-committing'";
+        binding.backend.internal_query(InternalQuery::Restore, sql);
+        return Err(Stalled);
+    }
+    Ok(())
 }
 
 /// The connection has no transaction open.

@@ -6,7 +6,7 @@ use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::sequences::LastValues;
 use crate::settings::ROLES;
 use crate::settle::Change;
-use crate::state::{Outcome, QuorumWait};
+use crate::state::{AdvisoryLock, Outcome, QuorumWait};
 use crate::{
     Binding, Sent, Settings, Stalled, commit, defaults, handover, inspect, kept, one_node, sequences, statements, vouch,
 };
@@ -31,8 +31,12 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             }
             SessionEffect::Reinterprets => binding.relay.transaction.reinterprets = true,
             SessionEffect::BindsTypes => handover::binds_types(binding),
+            SessionEffect::Truncates => binding.relay.transaction.utility = true,
             SessionEffect::NewCode => inspect::inspection(binding).may_have_new_code = true,
-            SessionEffect::CallsNew(name) => drop(inspect::inspection(binding).called.insert(name.clone())),
+            SessionEffect::CallsNew(name) => {
+                binding.relay.transaction.utility = true;
+                inspect::inspection(binding).called.insert(name.clone());
+            }
             SessionEffect::DefinesCode => binding.relay.has_defined_code = true,
             SessionEffect::Draws => sequences::draws(binding),
             SessionEffect::Pins => binding.relay.transaction.pin_in_doubt = true,
@@ -42,6 +46,10 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             SessionEffect::LooksUpTypes => binding.relay.numbers.are_known = true,
             SessionEffect::MovesSequence => binding.relay.transaction.moves_sequences = true,
             SessionEffect::Locks => binding.backend.migration = binding.backend.migration.max(Migration::Locked),
+            SessionEffect::LocksUntilCommit => {
+                let lock = &mut binding.relay.transaction.advisory_lock;
+                *lock = AdvisoryLock::Asked.max(*lock);
+            }
             SessionEffect::Unlocks => binding.backend.migration = Migration::None,
             SessionEffect::TypeByParameter(_)
             | SessionEffect::ResetsMidway(_)
@@ -52,6 +60,8 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
             | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
             | SessionEffect::Reindexes
+            | SessionEffect::MarksIndex
+            | SessionEffect::Prepares
             | SessionEffect::Begins
             | SessionEffect::ListsStatements
             | SessionEffect::ChangesRoles
@@ -191,6 +201,10 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
             | SessionEffect::DrawsOwn
             | SessionEffect::Maintenance
             | SessionEffect::Reindexes
+            | SessionEffect::MarksIndex
+            | SessionEffect::Truncates
+            | SessionEffect::LocksUntilCommit
+            | SessionEffect::Prepares
             | SessionEffect::Taint
             | SessionEffect::TaintsPlans
             | SessionEffect::ResetsMidway(_)
@@ -216,12 +230,14 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
 pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
     if verdict.session_effects.contains(&SessionEffect::Reindexes) {
         one_node::watch_roles(binding, true)?;
+    } else if verdict.session_effects.contains(&SessionEffect::MarksIndex) {
+        one_node::watch_roles(binding, false)?;
     }
     if verdict.session_effects.contains(&SessionEffect::Maintenance) {
         return begin_maintenance(binding);
     }
-    if verdict.commits_rows && verdict.route.is_none() {
-        commit::leave_marks_to_server(binding)?;
+    if verdict.route.is_none() {
+        commit::leave_marks_to_server(binding, verdict)?;
     }
     for session_effect in &verdict.session_effects {
         if *session_effect == SessionEffect::WritesLargeObject {

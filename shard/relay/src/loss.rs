@@ -5,7 +5,7 @@ use synapse_shard_classify::{Cache, Effect, LongText};
 use crate::commit::{Commit, CommitId};
 use crate::names::Names;
 use crate::script::Mark;
-use crate::state::{Ended, Exchange, Phase, QuorumWait, Status, Transaction};
+use crate::state::{AdvisoryLock, Ended, Exchange, Phase, QuorumWait, Status, Transaction};
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, Pooling, Problem, Relay, Step, inspect};
 
@@ -141,6 +141,8 @@ impl Relay {
     pub fn repeat(&mut self) -> bool {
         let why = if let Some(why) = self.output.unrecorded {
             &format!("{why} So the endpoint cannot repeat it.")
+        } else if self.transaction.advisory_lock == AdvisoryLock::Told {
+            "It held an advisory lock, which another transaction may have had since."
         } else if self.transaction.repeats >= REPEATS_MAX {
             "It was being cancelled, or has lost its server several times."
         } else {

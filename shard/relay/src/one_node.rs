@@ -23,8 +23,9 @@ pub(crate) enum RoleWatch {
 const BEFORE_REINDEX: &str =
     "IF pg_catalog.to_regproc('synapse.before_reindex') IS NOT NULL THEN PERFORM synapse.before_reindex(); END IF;";
 
-/// `check` is PL/pgSQL that runs before.
-fn follow_roles(check: &str, more: bool) -> String {
+/// Has the server send what has changed since the last such statement. `check` is PL/pgSQL that runs before.
+#[must_use]
+pub fn follow_roles(check: &str, more: bool) -> String {
     format!(
         "DO $$ BEGIN {check} IF pg_catalog.to_regproc('synapse.follow_roles') IS NOT NULL \
          THEN PERFORM synapse.follow_roles({more}); END IF; END $$"
@@ -35,7 +36,8 @@ fn in_own_transaction(sql: &str) -> String {
     format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; {sql}")
 }
 
-/// The next statement may change roles, or it `reindexes`. No event trigger sees either, so the server looks before it.
+/// The next statement may change roles or mark an index, or it `reindexes`. No event trigger sees that, so the server
+/// looks before it.
 pub(crate) fn watch_roles(binding: &mut Binding<'_>, reindexes: bool) -> Sent {
     let (cursor, exchange) = (binding.relay.cursor, &binding.relay.exchange);
     match &binding.relay.transaction.roles {
@@ -131,6 +133,10 @@ pub(crate) fn refuse_unreplicated(binding: &mut Binding<'_>, statement: Unreplic
         Unreplicated::ExplainedTable => (
             "EXPLAIN ANALYZE cannot create a table",
             "Explain its query alone, or create a temporary table.",
+        ),
+        Unreplicated::MovedIndex => (
+            "REINDEX cannot move an index to a tablespace",
+            "Use ALTER INDEX … SET TABLESPACE.",
         ),
         Unreplicated::Catalogue => (
             "a system catalogue cannot be written",

@@ -7,7 +7,7 @@ use crate::backend::{InternalQuery, Pin};
 use crate::commit::{self, Commit};
 use crate::one_node::RoleWatch;
 use crate::settings::{NOT_KEPT, ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
-use crate::state::{Phase, QuorumWait, Status};
+use crate::state::{AdvisoryLock, Phase, QuorumWait, Status};
 use crate::wire::{Field, FromServer, Response};
 use crate::{Binding, Pooling, Problem, Settings, Step, defaults, effects, handover, inspect, one_node};
 
@@ -81,6 +81,9 @@ pub(crate) fn ready(binding: &mut Binding<'_>, status: Status) {
             Commit::NotSent,
             relay.transaction.wrote || relay.exchange.outcome.has_failed(),
         );
+        if relay.transaction.advisory_lock == AdvisoryLock::Asked {
+            relay.transaction.advisory_lock = AdvisoryLock::Told;
+        }
         relay.tell(&backend.reported);
         relay.output.push(FromServer::ReadyForQuery, &[status as u8]);
         relay.status = status;

@@ -71,6 +71,7 @@ pub struct Transaction {
     /// Whether another of its connections has state that cannot move.
     pub is_bound_elsewhere: bool,
     pub(crate) roles: RoleWatch,
+    pub(crate) advisory_lock: AdvisoryLock,
     /// Whether it may have moved a sequence otherwise than by a column's default.
     pub(crate) moves_sequences: bool,
     /// Whether it may have changed how literals and names are read. It then shares no statement with other clients.
@@ -82,6 +83,16 @@ pub struct Transaction {
     pub(crate) pin_in_doubt: bool,
     pub(crate) unnamed_portal: Option<Arc<Verdict>>,
     pub(crate) portals: BTreeMap<Box<[u8]>, Arc<Verdict>>,
+}
+
+/// An advisory lock that lasts until the transaction ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AdvisoryLock {
+    #[default]
+    None,
+    Asked,
+    /// The client may act on it outside of the database. No answer would show that another one has had it meanwhile.
+    Told,
 }
 
 impl Transaction {

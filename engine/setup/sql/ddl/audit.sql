@@ -43,7 +43,8 @@ BEGIN
                        WHEN kind = 'options' THEN
                            (SELECT string_agg(CASE it.value WHEN 'false' THEN 'NO' ELSE '' END || key, ' ')
                               FROM jsonb_each(c.value) AS it)
-                       WHEN kind ~ '^(member|setting|grant|parameter)' AND (value IS NULL OR value = '[]')
+                       WHEN kind ~ '^(member|setting|grant|parameter|privileges)'
+                            AND (value IS NULL OR value = '[]')
                        THEN concat_ws(' ', 'no', kind, item)
                        ELSE concat_ws(' ', kind, item,
                                       CASE WHEN value @> '[{"admin": true}]' THEN 'with admin option' END) END))

@@ -100,7 +100,16 @@ CREATE OR REPLACE FUNCTION synapse.before_reindex() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.refuse_invalid(ARRAY(SELECT indexrelid FROM pg_index WHERE indisunique AND NOT indisvalid));
+    -- REINDEX CONCURRENTLY works on the twin of a valid index, which holds on the peers too.
+    PERFORM synapse.refuse_invalid(ARRAY(
+                SELECT indexrelid FROM pg_index i
+                 WHERE indisunique AND NOT indisvalid AND NOT EXISTS (
+                           SELECT FROM pg_index
+                            WHERE indisunique AND indisvalid
+                              AND (indrelid, indkey, indclass, indcollation)
+                                  = (i.indrelid, i.indkey, i.indclass, i.indcollation)
+                              AND concat(pg_get_expr(indexprs, indrelid), pg_get_expr(indpred, indrelid))
+                                  = concat(pg_get_expr(i.indexprs, indrelid), pg_get_expr(i.indpred, indrelid)))));
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.ddl_starts() RETURNS event_trigger
@@ -116,6 +125,8 @@ DECLARE
 BEGIN
     IF tg_tag = 'REFRESH MATERIALIZED VIEW' THEN
         PERFORM synapse.around_refresh(true);
+    ELSIF synapse.may_leak(tg_tag) THEN
+        PERFORM synapse.note_leaks();
     END IF;
     IF NOT synapse.is_captured(tg_tag, 1) OR synapse.ddl_way() = 'alone' THEN
         PERFORM synapse.lock_for_grant(tg_tag);
@@ -125,6 +136,16 @@ BEGIN
     s := synapse.present_ddl(tg_tag, v_context, false);
     PERFORM synapse.refuse_scans();
     PERFORM synapse.refuse_extensions(s) WHERE tg_tag = 'CREATE EXTENSION';
+    -- A function or a type that uses a temporary table is on this node alone. Once it is dropped, nothing shows that.
+    IF tg_tag LIKE 'DROP %' AND pg_my_temp_schema() <> 0 THEN
+        PERFORM synapse.note('on_temporary', array_agg(objid)::text)
+           FROM pg_type t JOIN pg_depend ON (refclassid, refobjid) = (t.tableoid, t.oid)
+          WHERE typnamespace = pg_my_temp_schema() AND classid IN ('pg_proc'::regclass, 'pg_type'::regclass);
+    END IF;
+    -- Up to 15 a rule does that, but only for a table without triggers.
+    IF s.shape ~ '^create rule [^ ]+ as on select to ' AND EXISTS (SELECT FROM synapse.one_writer) THEN
+        PERFORM synapse.refuse_ddl('a table cannot become a view', 'Drop the table, and use CREATE OR REPLACE VIEW.');
+    END IF;
     -- The statement may need roles that this transaction has changed.
     PERFORM synapse.follow_roles(true)
        FROM synapse.roles_before
@@ -171,6 +192,7 @@ BEGIN
         FOREACH v_table IN ARRAY v_behind LOOP
             EXECUTE format('LOCK TABLE ONLY %s IN SHARE MODE', v_table);
         END LOOP;
+        PERFORM synapse.find_now(s) WHERE s.shape ~ '^alter table .* type (pg_catalog [.] )?(date|time|ts).* using ';
         IF s.shape ~ '^alter .* (rename(?! constraint)|set schema|type) ' THEN
             PERFORM synapse.check_renaming(s, v_behind || ARRAY(SELECT oid FROM synapse.tables_ahead(tg_tag, s)));
         END IF;
@@ -218,6 +240,7 @@ BEGIN
                                  'original', original AND objsubid = 0))::text)
            FROM pg_event_trigger_dropped_objects()
           WHERE (original OR normal OR object_type ~ '^table( column)?$|view$') AND NOT is_temporary
+            AND objid <> ALL (synapse.noted('on_temporary', '{}')::oid[])
             AND object_identity !~ 'pg_temp[_0-9]*[.]' AND coalesce(schema_name, address_names[1]) <> 'synapse';
     END IF;
 END $$;
@@ -323,11 +346,7 @@ BEGIN
                                    'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.admit_write(NULL), synapse.refuse_nested();
-    IF s.shape ~ ' enable (always|replica) trigger ' AND (SELECT has_peers FROM synapse.one_writer) THEN
-        PERFORM synapse.refuse_ddl(format('trigger %I would fire again on the other nodes', name),
-                                   overlay(way_out PLACING 'U' FROM 1) || '.')
-           FROM synapse.triggers_on_peers() WHERE relation = v_table;
-    END IF;
+    PERFORM synapse.refuse_unfit(s, o.objects, v_table);
     PERFORM synapse.refuse_hashed_enum(objid) FROM pg_event_trigger_ddl_commands()
       WHERE s.shape ~ ' hash ' AND command_tag = 'CREATE TABLE';
     v_body := jsonb_set(v_body, '{settings}',
@@ -378,7 +397,7 @@ BEGIN
             SELECT gone FROM jsonb_array_elements(synapse.noted('identities', '[]')::jsonb) AS gone
              WHERE s.shape ~ ' drop identity' AND to_regclass(gone ->> 'name') IS NULL),
         'print', synapse.fingerprint(p_tag, o.classes, o.objects)) || synapse.oids_to_send(p_tag);
-    PERFORM synapse.emit('run', v_summary, v_body);
+    PERFORM synapse.refuse_now(s, v_body #> '{print, facts}'), synapse.emit('run', v_summary, v_body);
     IF NOT synapse.is_concurrent(s) THEN
         PERFORM synapse.keep('run', v_body) WHERE synapse.must_broadcast('schema change refused: it');
         PERFORM synapse.note_meanings(p_tag, s.shape, v_table);
@@ -408,6 +427,7 @@ BEGIN
     IF tg_tag ~ '^(CREATE |ALTER (TABLE|VIEW)|SELECT INTO|REVOKE)' THEN
         PERFORM synapse.grant_presets()
           WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
+        PERFORM synapse.close_new_leaks() WHERE synapse.may_leak(tg_tag);
     ELSIF tg_tag = 'REFRESH MATERIALIZED VIEW' THEN
         PERFORM synapse.around_refresh(false);
     END IF;

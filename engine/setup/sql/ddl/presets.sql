@@ -72,20 +72,30 @@ AS $$
     TABLE barred
 $$;
 
--- The statements that take such rights from the roles that have them, on these relations or on all.
+-- Those that the roles have, on these relations or on all.
+CREATE OR REPLACE FUNCTION synapse.held_barred_rights(p_relations oid[])
+RETURNS TABLE (relation oid, grantee regrole, privilege text)
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT *
+      FROM synapse.barred_rights(
+               coalesce(p_relations,
+                        ARRAY(SELECT oid FROM pg_class
+                               WHERE oid >= 16384 AND relpersistence <> 't' AND relacl IS NOT NULL
+                                 AND (relkind IN ('v', 'm') OR oid IN (SELECT inhrelid FROM pg_inherits)))),
+               '{}') AS barred
+     WHERE EXISTS (SELECT FROM pg_class c, aclexplode(relacl) a
+                    WHERE (c.oid, a.grantee, privilege_type) = (barred.relation, barred.grantee, barred.privilege))
+$$;
+
+-- The statements that take them.
 CREATE OR REPLACE FUNCTION synapse.preset_leaks(relations oid[] DEFAULT NULL) RETURNS SETOF text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT format('REVOKE %s ON %s FROM %s',
                   list, string_agg(relation::regclass::text, ', ' ORDER BY relation), grantee)
       FROM (SELECT relation, grantee, string_agg(privilege, ', ' ORDER BY privilege) AS list
-              FROM synapse.barred_rights(
-                       coalesce(relations,
-                                ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')),
-                       '{}')
-             WHERE EXISTS (SELECT FROM pg_class c, aclexplode(relacl) a
-                            WHERE (c.oid, a.grantee, privilege_type) = (relation, barred_rights.grantee, privilege))
-             GROUP BY 1, 2) AS held
+              FROM synapse.held_barred_rights(relations) GROUP BY 1, 2) AS held
      GROUP BY list, grantee ORDER BY 1
 $$;
 
@@ -117,33 +127,40 @@ AS $$
       FROM grants GROUP BY list, word, grantee, part
 $$;
 
--- A relation that exists keeps its rights, because an operator may have meant these.
--- The event of a REVOKE names no relation.
-CREATE OR REPLACE FUNCTION synapse.warn_of_leaks() RETURNS void
+-- Whether a statement may give such a role a way around a table.
+CREATE OR REPLACE FUNCTION synapse.may_leak(p_tag text) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN
+    RETURN p_tag IN ('ALTER TABLE', 'CREATE VIEW', 'ALTER VIEW', 'REVOKE')
+           AND current_setting('synapse.ddl', true) IS DISTINCT FROM 'ignore'
+           AND current_setting('synapse.adopting', true) IS DISTINCT FROM 'on'
+           AND EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
+END $$;
+
+-- The ways that are open before it stay open, because an operator may have meant them.
+CREATE OR REPLACE FUNCTION synapse.note_leaks() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-    v_changed oid[] := ARRAY(
-        SELECT objid FROM pg_event_trigger_ddl_commands() WHERE command_tag ~ '^(ALTER TABLE|(CREATE|ALTER) VIEW)$');
-    v_revokes text;
 BEGIN
-    IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE (command_tag, object_type) = ('REVOKE', 'TABLE')) THEN
-        v_changed := ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relacl IS NOT NULL AND age(xmin) <= 0);
-    ELSIF v_changed = '{}' THEN
-        RETURN;
-    END IF;
-    WITH RECURSIVE showing (relation) AS (
-        SELECT unnest(v_changed)
-        UNION SELECT next FROM showing, LATERAL (
-            SELECT inhrelid FROM pg_inherits WHERE inhparent = relation
-            UNION ALL SELECT ev_class FROM pg_depend JOIN pg_rewrite r ON (r.tableoid, r.oid) = (classid, objid)
-             WHERE (refclassid, refobjid) = ('pg_class'::regclass, relation)) AS n (next))
-    SELECT string_agg(it, '; ') INTO v_revokes FROM synapse.preset_leaks(ARRAY(TABLE showing)) AS it;
-    IF v_revokes IS NOT NULL THEN
-        RAISE WARNING 'synapse: roles from presets can use views, '
-                      'partitions or child tables without the row security or the rights of their table'
-            USING HINT = v_revokes;
-    END IF;
+    PERFORM synapse.note('leaks', ARRAY(SELECT it::text FROM synapse.held_barred_rights(NULL) AS it)::text);
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.close_new_leaks() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica
+AS $$
+DECLARE
+    v_meant  text[] := synapse.noted('leaks', NULL);
+    v_revoke text;
+BEGIN
+    FOR v_revoke IN SELECT format('REVOKE %s ON %s FROM %s CASCADE',
+                                  string_agg(privilege, ', ' ORDER BY privilege), relation::regclass, grantee)
+                      FROM synapse.held_barred_rights(NULL) AS it
+                     WHERE it::text NOT IN (SELECT unnest(v_meant))
+                     GROUP BY relation, grantee LOOP
+        EXECUTE v_revoke;
+        RAISE NOTICE 'synapse: ran %', v_revoke
+            USING DETAIL = 'That role is from a preset, and would pass the row security or the rights of a table.';
+    END LOOP;
 END $$;
 
 -- Each node does this by itself, before the statement's result is compared.
@@ -177,5 +194,4 @@ BEGIN
     LOOP
         EXECUTE v_grant;
     END LOOP;
-    PERFORM synapse.warn_of_leaks();
 END $$;

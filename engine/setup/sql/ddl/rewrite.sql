@@ -24,6 +24,28 @@ BEGIN
             synapse.note('refill', (synapse.noted('refill', '{}')::oid[] || p_table)::text);
 END $$;
 
+-- Before a change to a type of time: notes whether a stored text is one like 'now', which each node reads differently.
+CREATE OR REPLACE FUNCTION synapse.find_now(s synapse.statement) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c record;
+BEGIN
+    FOR c IN SELECT attrelid::regclass AS relation, attname
+               FROM synapse.tables_ahead('ALTER TABLE', s) ahead
+               JOIN pg_class r ON r.oid = ahead.oid AND relkind = 'r'
+               JOIN pg_attribute ON attrelid = r.oid JOIN pg_type t ON t.oid = atttypid
+              WHERE typcategory = 'S' AND attname IN (SELECT synapse.bare(unnest(s.words))) LOOP
+        PERFORM synapse.on_all_rows(
+                    c.relation,
+                    format('LOCK TABLE ONLY %1$s; '
+                           'SELECT pg_catalog.set_config(''synapse.ddl_casts_now'', ''on'', true) '
+                           'FROM ONLY %1$s WHERE %I::pg_catalog.text COLLATE "C" OPERATOR(pg_catalog.~*) %L LIMIT 1',
+                           c.relation, c.attname, '^[ "[({]*(now|today|tomorrow|yesterday)([^a-z]|$)'),
+                    '{}');
+    END LOOP;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.ddl_rewrites() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
@@ -42,7 +64,9 @@ BEGIN
         PERFORM synapse.refuse_invalid(ARRAY(
                     SELECT indexrelid FROM pg_index WHERE indrelid = pg_event_trigger_table_rewrite_oid()));
         IF v_reason & 1 = 1 AND v_was = 'u'
-           OR v_reason & 1 = 0 AND v_was = 'p' AND synapse.varies(synapse.present_ddl(tg_tag, v_context, false)) THEN
+           OR v_reason & 1 = 0 AND v_was = 'p'
+              AND (synapse.noted('casts_now', NULL) IS NOT NULL
+                   OR synapse.varies(synapse.present_ddl(tg_tag, v_context, false))) THEN
             PERFORM synapse.note_refill(pg_event_trigger_table_rewrite_oid());
             IF v_was = 'u' THEN
                 PERFORM synapse.refuse_emptied(pg_event_trigger_table_rewrite_oid());
@@ -152,5 +176,5 @@ BEGIN
           WHERE (relation, kind) = (v_table, 'sharded') AND synapse.noted('following', NULL) IS NOT NULL
             AND s.shape ~ ' ((small|big)?serial[248]?|identity)( |$)' AND pg_relation_size(v_table) > 0;
     END LOOP;
-    PERFORM synapse.note('refill', NULL);
+    PERFORM synapse.note('refill', NULL), synapse.note('casts_now', NULL);
 END $$;

@@ -124,12 +124,18 @@ BEGIN
               FROM jsonb_to_record(p_value) AS t (event text, tags text[], enabled text, schema name, function name,
                                                   owner name, comment text)
              WHERE p_value IS NOT NULL));
-    WHEN 'parameter' THEN
-        RETURN (SELECT format('REVOKE ALL ON PARAMETER %I FROM %s CASCADE; %s', p_item, v_grantee,
-                              string_agg(format('GRANT %s ON PARAMETER %I TO %s %s', key, p_item, v_grantee,
+    WHEN 'clustered' THEN
+        RETURN concat((SELECT format('ALTER TABLE %s CLUSTER ON %I', indrelid::regclass, relname)
+                         FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+                        WHERE indexrelid = to_regclass(p_item) AND indisvalid));
+    WHEN 'parameter', 'privileges' THEN
+        RETURN (SELECT format('REVOKE ALL ON %s FROM %s CASCADE; %s', object, v_grantee,
+                              string_agg(format('GRANT %s ON %s TO %s %s', key, object, v_grantee,
                                                 CASE value WHEN 'true' THEN 'WITH GRANT OPTION' END),
-                                         '; '))
-                  FROM jsonb_each_text(p_value));
+                                         '; ') FILTER (WHERE key IS NOT NULL))
+                  FROM concat(CASE p_kind WHEN 'parameter' THEN format('PARAMETER %I', p_item) ELSE p_item END) object
+                  LEFT JOIN jsonb_each_text(p_value) ON true
+                 GROUP BY object);
     END CASE;
 END $$;
 
@@ -160,7 +166,7 @@ BEGIN
             END IF;
             EXECUTE synapse.role_statement(c.kind, c.role, c.item, c.value);
         EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception
-                       OR feature_not_supported OR invalid_grantor
+                       OR feature_not_supported OR invalid_grantor OR invalid_catalog_name
                        OR dependent_objects_still_exist OR object_in_use OR cant_change_runtime_param THEN
             RETURN NEXT format('%s of %s: %s',
                                concat_ws(' ', c.kind, c.item), coalesce('role ' || c.role, 'the database'), SQLERRM);

@@ -53,6 +53,19 @@ BEGIN
                      to_jsonb(is_grantable)
                 FROM pg_database, aclexplode(nullif(coalesce(datacl, acldefault('d', datdba)), '{}'))
                WHERE oid = v_here
+              -- PUBLIC has a fact even without privileges, which shows that the object exists.
+              UNION ALL
+              SELECT 'privileges', grantee, NULL, object COLLATE "C",
+                     coalesce(jsonb_object_agg(privilege_type, is_grantable ORDER BY is_grantable)
+                                  FILTER (WHERE privilege_type IS NOT NULL), '{}')
+                FROM (SELECT format('DATABASE %I', datname), coalesce(datacl, acldefault('d', datdba))
+                        FROM pg_database WHERE oid <> v_here
+                      UNION ALL
+                      SELECT format('TABLESPACE %I', spcname), coalesce(spcacl, acldefault('t', spcowner))
+                        FROM pg_tablespace) AS objects (object, acl),
+                     LATERAL (SELECT grantee, privilege_type, is_grantable FROM aclexplode(nullif(acl, '{}'))
+                              UNION ALL SELECT 0, NULL, NULL) AS granted
+               WHERE grantee <> 10 GROUP BY grantee, object
               UNION ALL SELECT 'owner', datdba, NULL, NULL, 'true' FROM pg_database WHERE oid = v_here
               UNION ALL SELECT 'limit', 0, NULL, NULL, to_jsonb(datconnlimit) FROM pg_database WHERE oid = v_here
               UNION ALL
@@ -70,6 +83,11 @@ BEGIN
                 FROM pg_event_trigger e JOIN pg_proc p ON p.oid = evtfoid JOIN pg_namespace n ON n.oid = pronamespace
                WHERE nspname <> 'synapse'
                  AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (e.tableoid, e.oid, 'e'))
+              -- CLUSTER ... USING leaves this mark, and fires no event either.
+              UNION ALL
+              SELECT 'clustered', 0, indexrelid::text, indexrelid::regclass::text, 'true'
+                FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+               WHERE indisclustered AND relpersistence <> 't' AND indexrelid >= 16384
               -- One object of each owner shows where REASSIGN OWNED has put them all.
               UNION ALL
               (SELECT DISTINCT ON (refobjid) 'owns', refobjid, '', ARRAY[dbid, classid, objid]::text, 'true'::jsonb
@@ -126,10 +144,12 @@ AS $$
     WITH changed AS MATERIALIZED (
         SELECT key, fact ->> 0 AS kind, fact ->> 1 AS role, fact ->> 2 AS item, b.value -> 3 AS old, n.value -> 3 AS new
           FROM jsonb_each(p_before) b FULL JOIN jsonb_each(p_now) n USING (key), coalesce(n.value, b.value) AS fact
-         WHERE b.value -> 3 IS DISTINCT FROM n.value -> 3),
+         WHERE b.value -> 3 IS DISTINCT FROM n.value -> 3
+           AND (fact ->> 0 <> 'privileges'
+                OR p_before ? concat('privileges 0 ', fact ->> 2) AND p_now ? concat('privileges 0 ', fact ->> 2))),
     steps (step, kind, role, item, value) AS (
         SELECT 1, kind, role, item, new FROM changed
-         WHERE new IS NULL AND kind NOT IN ('role', 'password', 'options', 'owner', 'owns')
+         WHERE new IS NULL AND kind NOT IN ('role', 'password', 'options', 'owner', 'owns', 'clustered')
         UNION ALL SELECT CASE WHEN to_regrole(quote_ident(role)) IS NULL THEN 10 ELSE 2 END, 'drop', role, NULL, NULL
                     FROM changed WHERE kind = 'role' AND new IS NULL
         -- In two steps, because roles may have swapped their names.
@@ -189,8 +209,18 @@ BEGIN
         PERFORM pg_advisory_xact_lock({lock roles});
         v_now := synapse.roles_now();
         v_changes := synapse.role_changes(p_before, v_now);
+        IF EXISTS (SELECT FROM jsonb_to_recordset(v_changes) AS c (kind text, role name)
+                     JOIN pg_stat_activity ON usename = role AND application_name = 'synapsed capture'
+                    WHERE kind = 'password' AND datname = current_database()
+                      AND (SELECT count(*) > 1 FROM synapse.members)) THEN
+            RAISE feature_not_supported USING
+                MESSAGE = 'the password of the daemon''s role cannot be changed through an endpoint',
+                HINT = 'Node by node: change it on the server''s own port and in the daemon''s dsn, and restart that.';
+        END IF;
         -- Version 0.1.0 skips this kind, and would stop at a new one.
-        PERFORM synapse.emit('end', 'changes of roles', v_changes), synapse.keep_roles(v_changes);
+        PERFORM synapse.emit('end', 'changes of roles', v_changes);
+        -- Each cell runs CLUSTER by itself.
+        PERFORM synapse.keep_roles(v_changes) WHERE v_changes @? '$[*] ? (@.kind != "clustered")';
         -- Later statements of this transaction need not ask whether the peers have these roles.
         PERFORM synapse.note('granted',
                              (synapse.noted('granted', '{}')::bigint[]

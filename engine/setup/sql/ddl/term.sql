@@ -40,7 +40,7 @@ BEGIN
     IF synapse.noted('broadcasts', NULL) IS NOT NULL THEN
         PERFORM synapse.note('ask_at_commit', NULL);
     ELSE
-        PERFORM synapse.ask_to_commit();
+        PERFORM synapse.ask_to_commit(), synapse.send_warnings();
     END IF;
     RETURN NULL;
 END $$;

@@ -367,7 +367,8 @@ DECLARE
     v_role  name := synapse.session_role();
     v_place tid;
 BEGIN
-    IF NOT (has_table_privilege(v_role, p_table, 'DELETE') OR has_any_column_privilege(v_role, p_table, 'UPDATE'))
+    IF synapse.other_cells() = '{}'
+       OR NOT (has_table_privilege(v_role, p_table, 'DELETE') OR has_any_column_privilege(v_role, p_table, 'UPDATE'))
        OR NOT EXISTS (WITH RECURSIVE above (oid) AS (
                           SELECT oid FROM pg_class WHERE oid = p_holder AND relkind = 'r' AND relpersistence = 'p'
                           UNION SELECT inhparent FROM pg_inherits JOIN above ON inhrelid = oid)
