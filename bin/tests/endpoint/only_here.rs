@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use crate::cluster::Server;
+use crate::cluster::{Server, What};
 use crate::raw::Raw;
-use crate::{has, start};
+use crate::void::KEYS;
+use crate::{has, start, start_with};
 
 #[tokio::test]
 async fn what_only_one_server_has_stops_each_command_that_would_lose_it() {
@@ -17,13 +18,27 @@ async fn what_only_one_server_has_stops_each_command_that_would_lose_it() {
         subscription,
         "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
         "CREATE TABLESPACE fast LOCATION '/nowhere'",
+        "REINDEX (TABLESPACE pg_default) TABLE t",
         "EXPLAIN ANALYZE CREATE TABLE made AS TABLE t",
         "EXPLAIN (ANALYZE) SELECT * INTO made FROM t",
+        "DO $$ BEGIN EXECUTE 'EXPLAIN ANALYZE SELECT * INTO made FROM t'; END $$",
+        "DO 'BEGIN EXPLAIN ANALYZE CREATE TABLE made AS TABLE t WITH NO DATA; END'",
+        r#"CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS id"#,
         "UPDATE pg_catalog.pg_attribute SET attnotnull = true WHERE attrelid = 't'::regclass",
         "DELETE FROM pg_enum",
+        "ALTER TABLE t SET SCHEMA pg_catalog",
+        "CREATE TABLE saved AS TABLE pg_class",
+        "CREATE TABLE saved (definitions pg_index[])",
+        "ALTER TABLE t ADD signature gtsvector",
+        "CREATE FUNCTION as_app() RETURNS name LANGUAGE sql SET role = app AS 'SELECT current_user'",
+        "CREATE VIEW fresh AS SELECT 'now'::timestamptz AS since",
+        "CREATE TABLE later (at timestamp CHECK (at > 'now'))",
     ] {
         assert_eq!(admin.query(refused).await, "E0A000 ZI", "{refused}");
     }
+    admin.value("CREATE VIEW today AS SELECT 'now'::text::date").await;
+    let plan = "DO $$ DECLARE plan text; BEGIN EXECUTE 'EXPLAIN ANALYZE INSERT INTO t VALUES (1)' INTO plan; END $$";
+    admin.value(plan).await;
     admin.value("EXPLAIN CREATE TABLE made AS TABLE t").await;
     admin.value("EXPLAIN ANALYZE CREATE TEMP TABLE made AS TABLE t").await;
     cluster.sql(writer, "SELECT lo_create(0)").await;
@@ -138,8 +153,15 @@ async fn a_trigger_fires_on_other_nodes_only_if_its_function_says_that_it_may() 
     for mode in ["ALWAYS", "REPLICA"] {
         let enable = format!("ALTER TABLE t ENABLE {mode} TRIGGER note");
         assert_eq!(client.query(&enable).await, "E0A000 ZI");
-        has(&client.error, "would fire again on the other nodes");
+        has(&client.error, "would run again on the other nodes");
     }
+    client
+        .value("CREATE RULE kept AS ON DELETE TO t DO INSTEAD NOTHING")
+        .await;
+    assert_eq!(
+        client.query("ALTER TABLE t ENABLE REPLICA RULE kept").await,
+        "E0A000 ZI"
+    );
     client.value("INSERT INTO t VALUES (1)").await;
     cluster.equal(&["t", "audit"]).await;
 
@@ -150,6 +172,171 @@ async fn a_trigger_fires_on_other_nodes_only_if_its_function_says_that_it_may() 
     client.value("COMMENT ON FUNCTION note IS NULL").await;
     let refused = cluster.ctl(writer, &["writer", "move"]).await;
     has(&refused, "what the trigger note on public.t writes");
+}
+
+#[tokio::test]
+async fn no_constraint_or_index_gets_a_function_that_would_write_again_on_the_peers() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    let code = "CREATE TABLE audit (v int);
+        CREATE FUNCTION noted(int) RETURNS int LANGUAGE sql AS 'INSERT INTO public.audit VALUES ($1) RETURNING v';
+        CREATE FUNCTION seen(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN public.noted($1); END';
+        CREATE FUNCTION plain(int) RETURNS int LANGUAGE sql AS 'SELECT $1'";
+    client.value(code).await;
+    client.value("ALTER TABLE t ADD CHECK (plain(v::int) >= 0)").await;
+    for sql in [
+        "ALTER TABLE t ADD CHECK (noted(v::int) >= 0)",
+        "CREATE TABLE u (v int, w int GENERATED ALWAYS AS (seen(v)) STORED)",
+        "CREATE DOMAIN watched AS int CHECK (seen(VALUE) > 0)",
+        "CREATE INDEX ON t (seen(v::int))",
+        "CREATE OR REPLACE FUNCTION plain(int) RETURNS int LANGUAGE sql AS 'DELETE FROM public.audit RETURNING v'",
+    ] {
+        assert_eq!(client.query(sql).await, "E0A000 ZI", "{sql}");
+        has(&client.error, "would run again on the other nodes");
+    }
+}
+
+#[tokio::test]
+async fn the_next_writer_knows_the_index_that_a_table_was_clustered_on() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [_, peer] = &cluster.by_role().await;
+    let mut client = cluster.client(peer).await;
+    client.value(r#"CREATE INDEX "by v" ON t (v)"#).await;
+    let marked = "SELECT concat(string_agg(indexrelid::regclass::text, '')) FROM pg_index WHERE indisclustered";
+    for (sql, wanted) in [
+        (r#"CLUSTER t USING "by v""#, r#""by v""#),
+        ("DO 'BEGIN CLUSTER t USING t_pkey; END'", "t_pkey"),
+        ("ALTER TABLE t SET WITHOUT CLUSTER", ""),
+        ("BEGIN|Q CLUSTER t USING t_pkey|Q COMMIT", "t_pkey"),
+    ] {
+        for statement in sql.split("|Q ") {
+            client.value(statement).await;
+        }
+        cluster.until_value(peer, marked, wanted).await;
+    }
+    cluster.move_to(peer).await;
+    client.value("CLUSTER t").await;
+}
+
+#[tokio::test]
+async fn a_stored_now_becomes_the_same_time_on_all_nodes() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    for sql in [
+        "CREATE TABLE u (id int PRIMARY KEY, fixed text, at text)",
+        "INSERT INTO u VALUES (1, '2020-01-01', '2020-01-01'), (2, NULL, ' NOW')",
+        // Without such a text no row is sent again.
+        "SET synapse.ddl_resend_limit = 0",
+        "ALTER TABLE u ALTER fixed TYPE date USING fixed::date",
+        "RESET synapse.ddl_resend_limit",
+        "ALTER TABLE u ALTER at TYPE timestamptz USING at::timestamptz",
+    ] {
+        client.value(sql).await;
+    }
+    cluster.equal(&["u"]).await;
+}
+
+#[tokio::test]
+async fn stored_transaction_ids_ascend_through_a_switchover_and_a_failover() {
+    let mut cluster = start_with(&[Server::Own; 3], KEYS).await;
+    let [writer, a, _] = &cluster.by_role().await;
+    let mut client = cluster.client(writer).await;
+    client
+        .value("CREATE TABLE events (id serial PRIMARY KEY, tx xid8 DEFAULT pg_current_xact_id())")
+        .await;
+    let (append, use_up) = (
+        "INSERT INTO events DEFAULT VALUES",
+        "DO 'BEGIN FOR i IN 1 .. 5000 LOOP PERFORM txid_current(); ROLLBACK; END LOOP; END'",
+    );
+    for sql in [use_up, append] {
+        client.value(sql).await;
+    }
+    cluster.move_to(a).await;
+    for sql in [append, use_up, append] {
+        client.value(sql).await;
+    }
+    let is_reserved = "SELECT txid_current() > 200000";
+    cluster.until_value(writer, is_reserved, "t").await;
+    cluster.kill(a, What::Both).await;
+    client.value(append).await;
+    let order = "SELECT array_agg(id ORDER BY tx) = array_agg(id ORDER BY id) FROM events";
+    assert_eq!(client.value(order).await, "t");
+}
+
+#[tokio::test]
+async fn a_transaction_that_was_told_of_its_advisory_lock_is_not_retried() {
+    let mut cluster = start_with(&[Server::Own; 3], KEYS).await;
+    let [writer, a, _] = &cluster.by_role().await;
+    let (mut holder, mut waiter) = (cluster.client(a).await, cluster.client(a).await);
+    let lock = "SELECT pg_advisory_xact_lock(42)";
+    holder.run(&format!("Q BEGIN|Q {lock}")).await;
+    waiter.value("BEGIN").await;
+    waiter.send(&format!("Q {lock}")).await;
+    let waits = "SELECT count(*) FROM pg_locks WHERE (locktype, objid, granted) = ('advisory', 42, false)";
+    cluster.until_value(writer, waits, "1").await;
+    cluster.kill(writer, What::Engine).await;
+    cluster.kill(writer, What::Postgres).await;
+    has(&waiter.read("Z").await, "SELECT 1 ZT");
+    waiter.value("COMMIT").await;
+    has(&holder.query("COMMIT").await, "E40001");
+}
+
+#[tokio::test]
+async fn grants_on_tablespaces_and_other_databases_reach_the_peers_and_stored_oids_stop_a_switchover() {
+    let cluster = start(&[Server::Own, Server::Eighteen], "").await;
+    let [writer, peer] = &cluster.by_role().await;
+    let mut admin = cluster.admin(peer).await;
+    let may = "SELECT concat(has_tablespace_privilege('app', 'pg_global', 'CREATE'), \
+        has_database_privilege('app', 'postgres', 'TEMP'))";
+    for (sql, wanted) in [
+        ("GRANT CREATE ON TABLESPACE pg_global TO app", "tt"),
+        ("REVOKE TEMP ON DATABASE postgres FROM PUBLIC", "tf"),
+        ("REVOKE ALL ON TABLESPACE pg_global FROM app", "ff"),
+    ] {
+        admin.value(sql).await;
+        cluster.until_value(peer, may, wanted).await;
+    }
+    has(&admin.query("ALTER ROLE synapse PASSWORD 'new'").await, "E0A000");
+
+    admin
+        .value("CREATE TABLE audit AS SELECT 't'::regclass::oid AS relid")
+        .await;
+    has(
+        &cluster.ctl(writer, &["writer", "move"]).await,
+        "the OIDs in public.audit.relid",
+    );
+    admin
+        .value("COMMENT ON COLUMN audit.relid IS 'synapse: local OIDs'")
+        .await;
+    cluster.move_to(peer).await;
+}
+
+#[tokio::test]
+async fn a_function_of_a_temporary_table_is_dropped_on_its_node_alone() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let mut client = cluster.client("n1").await;
+    for sql in [
+        "CREATE TEMP TABLE scratch (v int)",
+        "CREATE FUNCTION first() RETURNS scratch LANGUAGE sql AS 'TABLE scratch'",
+        "CREATE DOMAIN lines AS scratch[]",
+        "DROP FUNCTION first()",
+        "DROP DOMAIN lines",
+        "INSERT INTO t VALUES (1)",
+    ] {
+        client.value(sql).await;
+    }
+    cluster.equal(&["t"]).await;
+}
+
+#[tokio::test]
+async fn no_role_locks_a_row_that_row_security_hides() {
+    let cluster = start(&[Server::Own], "").await;
+    let mut client = cluster.client("n1").await;
+    client.value("INSERT INTO t VALUES (1)").await;
+    has(
+        &client.query("SELECT synapse.lock_row('t', 't', '(0,1)')").await,
+        "E42501",
+    );
 }
 
 #[tokio::test]
@@ -171,6 +358,15 @@ async fn no_unique_index_becomes_valid_on_the_writer_alone() {
         has(&client.error, "DROP INDEX");
     }
     client.value("DROP INDEX CONCURRENTLY IF EXISTS one").await;
+    client.value("REINDEX TABLE t").await;
+
+    // What a cancelled REINDEX CONCURRENTLY leaves is the twin of a valid index.
+    let mut reader = cluster.client("n1").await;
+    reader.run("Q BEGIN|Q INSERT INTO t VALUES (3)").await;
+    client.value("SET lock_timeout = 100").await;
+    has(&client.query("REINDEX INDEX CONCURRENTLY t_pkey").await, "E55P03");
+    reader.value("COMMIT").await;
+    client.value("RESET lock_timeout").await;
     client.value("REINDEX TABLE t").await;
 }
 

@@ -83,3 +83,19 @@ async fn a_peer_keeps_only_the_settings_that_are_declared_local() {
     let shown = "SELECT concat_ws(' ', current_setting('work_mem'), current_setting('statement_timeout'))";
     cluster.until_value(peer, shown, "9MB 0").await;
 }
+
+#[tokio::test]
+async fn a_removed_line_stops_no_other_setting_and_status_names_what_would_break_the_next_start() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [writer, peer] = &cluster.by_role().await;
+    let path = cluster.node(writer).data_dir.join("sandbox.conf");
+    let text = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(&path, text.replace("wal_level", "#wal_level")).unwrap();
+    cluster.reload_with(writer, &["SET work_mem = '9MB'"]).await;
+    cluster.until_value(peer, "SHOW work_mem", "9MB").await;
+    cluster
+        .until_problem(writer, "ALTER SYSTEM SET wal_level = logical")
+        .await;
+    cluster.edit_server_file(writer, "this is no setting");
+    cluster.until_problem(writer, "cannot read its configuration").await;
+}

@@ -1,5 +1,5 @@
 # One node, laid out as on Debian. Its operator is in a hurry.
-server 1 "$OLD"
+SETTINGS='max_prepared_transactions = 1' server 1 "$OLD"
 ask "$(admin 1 postgres)" 'CREATE DATABASE app'
 sql 1 "CREATE ROLE clerk LOGIN PASSWORD 'secret'; CREATE ROLE payroll LOGIN PASSWORD 'secret';
   CREATE TABLE person (id int PRIMARY KEY, state text, mail text); GRANT ALL ON person TO clerk;
@@ -46,3 +46,17 @@ says 'OBSTACLE*still archives*remove the obstacles' "${restore[@]}"
 says 'error: the cluster still archives' "${restore[@]}" --confirm --no-start
 [ ! -e pg3 ]
 says 'add --confirm' "${restore[@]}" --cluster drill
+
+# It is lost with a transaction that is prepared, and with a line of pg_hba.conf that no backup has.
+ask "$(endpoint 1)" "BEGIN; DELETE FROM person; PREPARE TRANSACTION 'open'"
+sed -i '1i host all clerk all reject' etc/pg_hba.conf
+sql 1 "SELECT pg_reload_conf(); CREATE TABLE last_words ()"
+soon grep -rq clerk "$STORE/nodes"
+soon is t sql 1 "SELECT restart_lsn >= '$(sql 1 'SELECT pg_current_wal_flush_lsn()')' FROM pg_replication_slots WHERE slot_name = 'synapse_archive'"
+lose 1
+soon says "were prepared at that moment: 'open'*ROLLBACK PREPARED" "${restore[@]}" --confirm --no-start
+sql 3 "ROLLBACK PREPARED 'open'"
+daemon 3 "${restore[@]:3}" --confirm
+ready 3
+says 'rejects' ask "$(endpoint 3)" SELECT
+is 4 sql 3 'SELECT count(*) FROM person'

@@ -15,7 +15,7 @@ use synapse_engine_context::outline::Outline;
 use synapse_engine_context::sql::has_table;
 use synapse_engine_identity::CellName;
 use synapse_engine_node::{
-    Config, Introduction, JoinToken, Secret, begin_cluster, fetch_identity, has_identity, restore_cells,
+    Config, Introduction, JoinToken, Secret, begin_cluster, fetch_identity, has_identity, restore_cells, restore_hba,
 };
 use synapse_engine_setup::{Promoted, admin_script, release_restored, role_script, save_restored};
 use synapse_shard_cells::commit_stored;
@@ -35,6 +35,9 @@ const INVITATION_MAX: Duration = Duration::from_secs(60);
 const INVITATION_POLL: Duration = Duration::from_millis(500);
 const ALONE: &str =
     "SET synchronous_commit = local; SET default_transaction_read_only = off; SET statement_timeout = 0";
+/// Those of applications. Their locks keep the old node from being removed.
+const PREPARED: &str = "SELECT string_agg(quote_literal(gid), ', ' ORDER BY prepared) FROM pg_prepared_xacts \
+    WHERE database = current_database() AND gid NOT LIKE 'synapse part %'";
 
 /// Which cell a command restores.
 #[derive(Clone, Debug)]
@@ -244,6 +247,12 @@ impl Recovery {
         // The backup may be of an earlier release.
         let role = outline.map_or(ROLE, |it| &it.role);
         synapse_engine_setup::roll_back_parts(client).await?;
+        if let Some(names) = client.query_one(PREPARED, &[]).await?.get::<_, Option<&str>>(0) {
+            bail!(
+                "the restored server has transactions that were prepared at that moment: {names}; hint: end each there with \
+                 COMMIT PREPARED or ROLLBACK PREPARED, as its transaction manager has decided, and run this again"
+            );
+        }
         let installed = client.batch_execute(&(role_script(role) + &admin_script(role))).await;
         installed.map_err(synapse_engine_node::Error::from)?;
         let commits = match &self.company {
@@ -310,6 +319,9 @@ impl Recovery {
             }
             Company::None | Company::All(..) if has_identity(config) => {}
             Company::None | Company::All(..) => begin_cluster(config)?,
+        }
+        if let Some(rules) = self.chosen.nameplate.as_ref().and_then(|it| it.hba.as_ref()) {
+            restore_hba(&config.node.data_dir, rules).context("cannot write into the node's data directory")?;
         }
         if let Company::All(_, _, Some(meeting)) = &mut self.company
             && self.cell.is_main()

@@ -64,7 +64,7 @@ pub use synapse_engine_context::config::{Config, ConfigError};
 pub use synapse_engine_context::error::Error;
 pub use synapse_engine_membership::{Introduction, JoinToken, Secret};
 pub use synapse_engine_policies::PolicyChange;
-pub use synapse_engine_writer::hba_finding;
+pub use synapse_engine_writer::{hba_finding, restore_hba};
 pub use synapse_shard_endpoint::Endpoint;
 pub use synapse_wal_client::Dsn;
 pub use synapse_wal_types::ErrorClass;

@@ -35,6 +35,9 @@ pub struct Nameplate {
     pub began: i64,
     /// The same for each time that it has become the writer.
     pub terms: Vec<i64>,
+    /// The lines of `pg_hba.conf` that the cell's endpoints apply. The file in a backup may lack some.
+    #[serde(default)]
+    pub hba: Option<String>,
 }
 
 /// The store that the nodes share, and a node's folder in it, which is its name, a dash and a number.
@@ -71,18 +74,20 @@ impl Nameplate {
     }
 }
 
-/// Writes it at each start, and whenever this node has become the writer.
+/// Writes it at each start, and whenever this node has become the writer or the cell has other rules for logins.
 pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
     let Some(section) = &daemon.shared.config.archive else {
         return Ok(());
     };
     let keep = async {
         let (mut was_writer, mut terms, mut is_due) = (false, Vec::new(), true);
+        let mut hba = None;
         let mut failures = Failures::to("note this node beside its archive");
         loop {
             let is_writer = daemon.writer.is_writer();
             terms.extend((is_writer && !was_writer).then(|| now().unix_micros()));
             was_writer = is_writer;
+            is_due |= std::mem::replace(&mut hba, daemon.writer.agreed_hba()) != hba;
             // A store that is not this server's takes no WAL either.
             let archives = daemon.archived.borrow().bytes > 0;
             if archives && (is_due || !terms.is_empty()) {
@@ -112,6 +117,7 @@ async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> 
         if folder.is_empty() { "own" } else { &folder }
     );
     let before = Nameplate::read(&store, &path).await?;
+    let hba = daemon.writer.agreed_hba().or_else(|| before.as_ref()?.hba.clone());
     let (began, mut terms) = before.map_or((now().unix_micros(), Vec::new()), |it| (it.began, it.terms));
     terms.extend(new_terms);
     terms.drain(..terms.len().saturating_sub(TERMS_MAX));
@@ -121,6 +127,7 @@ async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> 
         folder,
         began,
         terms,
+        hba,
     };
     let text = serde_json::to_vec(&nameplate).expect("plain data");
     Ok(store.replace(&path, text.into()).await?)

@@ -35,6 +35,7 @@ use crate::prepared::Prepared;
 use crate::roles::Roles;
 use crate::roles::alike::{self, Profiles};
 use crate::sequences::Sequences;
+use crate::transaction_ids::{self, TransactionIds};
 use crate::unlogged::Unlogged;
 use crate::waits::LockWaits;
 use crate::{migration, roles, term};
@@ -59,6 +60,7 @@ pub(crate) struct FailoverHost {
     pub(crate) prepared: Prepared,
     pub(crate) sequences: Sequences,
     pub(crate) unlogged: Unlogged,
+    pub(crate) transaction_ids: TransactionIds,
     /// An endpoint has wanted a new connection to the server.
     pub(crate) login_wanted: Notify,
     /// The zero of the protocol's clock.
@@ -84,6 +86,7 @@ impl FailoverHost {
             prepared: Prepared::default(),
             sequences: Sequences::new(&local),
             unlogged: Unlogged::default(),
+            transaction_ids: TransactionIds::default(),
             login_wanted: Notify::new(),
             started: Instant::now(),
             local,
@@ -252,6 +255,7 @@ impl Server for FailoverHost {
         let why = peers.values().find_map(|peer| peer.trying.as_ref()?.too_long(now));
         let why = why.map(|why| format!("it {why}"));
         why.or_else(|| self.server_settings.refused().pop())
+            .or_else(|| self.transaction_ids.lag(&self.local))
     }
 
     fn is_silent(&self) -> bool {
@@ -319,11 +323,18 @@ impl Server for FailoverHost {
         if let Err(error) = self.server_settings.follow(&self.local).await {
             tracing::warn!(%error, "the next writer may lack the last second's changes of settings");
         }
+        transaction_ids::search(&self.local).await.map_err(failed)?;
         self.unlogged.give(self, to, epoch, &fence.gate).await.map_err(failed)
     }
 
     async fn discard_outdated(&self, last_epoch: u64) -> Result<(), Error> {
         migration::until_views_have_snapshots(&self.local).await;
+        let passed = self.transaction_ids.take_over(&self.local).await;
+        passed.map_err(|error| {
+            failed(format_args!(
+                "it cannot pass the last writer's transaction ids: {error}"
+            ))
+        })?;
         let emptied = self.unlogged.take_over(&self.local, last_epoch).await;
         emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }

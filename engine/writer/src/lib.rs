@@ -11,6 +11,7 @@
 //! host        <- the protocol; witness <- other nodes    uses term, sequences, roles, migration, prepared, unlogged
 //! quorum      -> capture's confirm                       health -> general gate
 //! own_port    the server's own port as one connection    settings: the server's follow the writer's
+//! transaction_ids                                        a peer's stay above the writer's
 //! gates, positions, local                                what all of these build on
 //! ```
 //!
@@ -51,6 +52,7 @@ mod settings;
 mod status;
 mod tenure;
 mod term;
+mod transaction_ids;
 mod unlogged;
 mod waits;
 mod witness;
@@ -65,7 +67,7 @@ pub use error::Error;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
 pub use positions::Positions;
-pub use roles::hba::hba_finding;
+pub use roles::hba::{hba_finding, restore_hba};
 pub use sequences::lender::{Lender, Loans};
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;

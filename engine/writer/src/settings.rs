@@ -10,12 +10,14 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use synapse_engine_context::error::Error as LocalError;
 use synapse_engine_context::idle::next_tick;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_context::sql;
 use synapse_engine_context::writers::Writers;
 use synapse_wal_retry::Failures;
 use tokio::time::Instant;
+use tokio_postgres::error::SqlState;
 
 use crate::error::Error;
 use crate::local::Local;
@@ -38,6 +40,8 @@ pub(crate) struct Settings {
     refused: std::sync::Mutex<BTreeMap<String, String>>,
     /// The libraries that run jobs, and that this server has yet to load.
     unloaded: std::sync::Mutex<Vec<String>>,
+    /// What is wrong with the server's own files.
+    problems: std::sync::Mutex<Vec<String>>,
 }
 
 /// What one look at the settings leaves for the next.
@@ -74,6 +78,36 @@ impl Settings {
         all
     }
 
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.problems.lock().expect(UNPOISONED).clone()
+    }
+
+    /// Reads the server's files, and notes what is wrong with them. Returns whether it has loaded them since the last time.
+    async fn read(&self, local: &Local, round: &mut Round) -> Result<bool, Error> {
+        let (before, read) = (round.server.files.clone(), round.read(local).await);
+        let problems = match &read {
+            Err(Error::Local(LocalError::Sql(error)))
+                if let Some(error) = error.as_db_error()
+                    && *error.code() == SqlState::CONFIG_FILE_ERROR =>
+            {
+                vec![format!(
+                    "{}; hint: correct that line, until then no setting follows the writer",
+                    error.message()
+                )]
+            }
+            Ok(_) if round.server.files != before || !self.problems().is_empty() => {
+                let lost: Vec<String> = local.value("SELECT synapse.lost_at_restart()").await?;
+                let say = |line| {
+                    format!("the daemon would not work after the server's next start; hint: ALTER SYSTEM SET {line}")
+                };
+                lost.iter().map(say).collect()
+            }
+            Ok(_) | Err(_) => return read,
+        };
+        *self.problems.lock().expect(UNPOISONED) = problems;
+        read
+    }
+
     pub(crate) async fn run(&self, local: &Local) {
         let mut failures = Failures::to("keep the server's settings like those of the writer").if_lasting();
         let (mut is_set_up, mut gates) = (false, local.gates.changed.subscribe());
@@ -108,7 +142,7 @@ impl Settings {
         let round = &mut *self.round.lock().await;
         // The role is read after the files, so what a writer's client has changed is never taken for a peer's difference.
         let before = round.server.clone();
-        let (has_reloaded, me) = (round.read(local).await?, local.shared.me.to_string());
+        let (has_reloaded, me) = (self.read(local, round).await?, local.shared.me.to_string());
         let epoch = local.gates.memory.lock().epoch();
         let epoch = local.gates.writer().and(local.shared.cell().is_main().then_some(epoch));
         let takes_over = epoch.is_some() && round.epoch != epoch;

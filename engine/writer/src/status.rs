@@ -118,7 +118,9 @@ impl Writer {
             );
         }
         problems.extend(host.own_port.problem());
+        problems.extend(host.server_settings.problems());
         let refused = host.server_settings.refused().into_iter();
+        let refused = refused.chain(host.transaction_ids.lag(&host.local));
         problems.extend(refused.map(|why| format!("this node would compute otherwise as the writer: {why}")));
         problems.extend(shared.fates.borrow().rewinding.iter().map(|why| {
             format!("this node applies nothing, because its last commits as the writer may have to be undone: {why}")

@@ -109,11 +109,18 @@ impl Writer {
                 () = host.own_port.run(host) => {}
                 () = host.unlogged.run(host), if serves => {}
                 () = host.server_settings.run(local), if serves => {}
+                () = host.transaction_ids.run(local), if serves => {}
                 () = defaults::watch(local) => {}
             }
             local.gates.shut();
             Ok(())
         })
+    }
+
+    /// The lines of `pg_hba.conf` that the cell's endpoints apply, as [`crate::restore_hba`] takes them.
+    #[must_use]
+    pub fn agreed_hba(&self) -> Option<String> {
+        crate::roles::hba::agreed_text(&self.host.local)
     }
 
     /// Waits until this node writes.

@@ -104,7 +104,7 @@ async fn stores(client: &mut Raw, id: u32) -> String {
 
 impl Cluster {
     /// Returns when new sessions have the changes.
-    async fn reload_with(&self, node: &str, changes: &[&str]) {
+    pub(crate) async fn reload_with(&self, node: &str, changes: &[&str]) {
         let session = self.session(node).await;
         for change in changes {
             session.batch_execute(&format!("ALTER SYSTEM {change}")).await.unwrap();

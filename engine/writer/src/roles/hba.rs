@@ -22,6 +22,8 @@ use tokio_postgres::error::SqlState;
 use crate::error::Error;
 use crate::local::Local;
 use agreed::Agreed;
+pub(crate) use agreed::agreed_text;
+pub use agreed::restore_hba;
 use loaded::{IS_LOCAL_ONLY, Load, Loaded};
 
 /// A reload fires no event, and the files may change again after it.
@@ -88,6 +90,9 @@ impl Hba {
 
     /// Makes the writer's rules those of the cell, unless they are older.
     async fn share(&self, local: &Local) -> Result<(), Error> {
+        if local.gates.writer().is_some() {
+            self.agreed.put_restored(local).await?;
+        }
         let loaded = self.current(local).await?;
         let is_new = self.agreed.get(local).map(|agreed| agreed.digest) != loaded.digest();
         let counts = self.instead_of(local, &loaded).is_none() && local.gates.writer().is_some();
