@@ -43,7 +43,12 @@ PATIENCE_SECONDS = 120
 SETTINGS_SECONDS = 15
 # A dump with all rows takes seconds. After the other files it has none, and the tables that the file names are compared.
 ALL_ROWS_EVERY = 25
-LEFT_OUT = [*Postgres.LEFT_OUT, "psql_pipeline"]  # The tee takes turns, and a pipeline does not.
+LEFT_OUT = [
+    *Postgres.LEFT_OUT,
+    "psql_pipeline",  # The tee takes turns, and a pipeline does not.
+    "txid", "xid",  # They ask for the cluster's transactions by their ids, which the plain server lacks.
+    "encoding",  # Its C function stores invalid UTF-8, which no peer takes.
+]
 # The manual has these run on every node.
 BY_HAND = re.compile(r"(?i)(create|alter|drop) tablespace |set allow_in_place|(grant|revoke|comment) .*on tablespace ")
 
@@ -55,23 +60,36 @@ REFUSALS = {
     "a subscription cannot be created": "a subscription",
     "EXPLAIN ANALYZE cannot create a table": "EXPLAIN ANALYZE of CREATE TABLE AS",
     "a system catalogue cannot be written": "a write of a system catalogue",
-    "would fire again on the other nodes": "a trigger that fires for replicated rows",
+    "a table cannot become a view": "a rule that turns a table into a view",
+    "a function cannot set its role": "a function with SET role",
+    "a table in pg_catalog": "a table in pg_catalog",
+    "no other node could read the values": "a column of a type without text input",
+    "would run again on the other nodes": "code that writes for replicated rows",
+    "REINDEX cannot move an index": "REINDEX into a tablespace",
     "does not replicate the database": "another database",
     "each node has its own hash of an enum": "partitions by the hash of an enum",
     "is invalid, and the other nodes may lack it": "an index that a failed CONCURRENTLY has left",
     "some break a constraint that is NOT VALID": "a rewrite of rows that break a NOT VALID constraint",
     "a function changes the schema while CREATE TABLE AS runs": "a schema change within CREATE TABLE AS",
 }
+# Where a statement may end otherwise than on the plain server: a pattern of the statement and the two answers.
+DIFFERENCES = {
+    r"pg_temp_\d": "psql has put in the name of the cluster's schema",
+    r"plain: (55000|42P10) cannot (update|delete from) table": "each table of a cluster has a replica identity",
+    r"^SET plpgsql.extra_foo": "a pooled connection has loaded PL/pgSQL",
+}
 # Columns that two servers compute differently. The nodes must still agree on them, and the plain server on all the rest.
 UNSTEADY = {
     "the clock": {
-        "base_tbl_hist": "ts", "guid1": "text_field", "guid2": "text_field", "tab_core_types": "time timestamp timetz timestamptz",
+        "base_tbl_hist": "ts", "guid1": "text_field", "guid2": "text_field", "tab_core_types": "time timestamp timetz timestamptz time_stamp",
         "timestamp_tbl": "d1", "timestamptz_tbl": "d1", "fast_default.t": "c1 c2 c3", "fast_default.has_volatile": "col3",
         "volatile_partbound_test2": "partkey"},
     "random numbers": {
         "atacc1": "b", "guid1": "guid_field", "mvtest_foo_data": "mv newdata newdata2 diff diff2",
         "mvtest_mv_foo": "mv newdata newdata2 diff diff2", "random_tbl": "random", "regress_tblspace_test_tbl": "num1 num2",
         "fast_default.has_volatile": "col4", "fast_default.t2": "c e"},
+    "OIDs": dict.fromkeys(["reindex_index_status", "reindex_temp_before", "schema_to_reindex.reindex_before", "schema_to_reindex.reindex_after"],
+                          "oid relfilenode reltoastrelid"),
     "the names of TOAST tables have OIDs": {"dropped_objects": "object_name object_identity address_names"},
     "a server's statistics": {"prevstats": "seq_scan seq_tup_read idx_scan idx_tup_fetch heap_blks idx_blks snap_ts"},
 }
@@ -287,6 +305,8 @@ def parsed(lines: Iterator[str]) -> Contents:
 def steady(name: str, lines: list[str], keyless: set[str]) -> list[str]:
     """Leaves out what a node and a plain server need not share."""
     if name.startswith(ROWS) and lines:
+        # An event trigger on sql_drop also sees this internal trigger, and docs/reference/ddl.md says so.
+        lines = [it for it in lines if "synapse_admit" not in it]
         unsteady = " ".join(it.get(name.removeprefix(ROWS).removeprefix("public."), "") for it in UNSTEADY.values()).split()
         if unsteady:
             kept = [column.strip('"') not in unsteady for column in lines[0].split(", ")]
@@ -392,6 +412,8 @@ class Run:
         self.tally.statements += 1
         if is_by_hand := session.status == b"I" and BY_HAND.match(text):
             self.settle()
+        if is_by_hand and re.match(r"(?i)create ", text):
+            return self.on_own_ports(session, request, text)
         try:
             answer = session.on_cluster(request)
         except OSError as error:
@@ -407,13 +429,23 @@ class Run:
             return
         expected = session.on_plain(request)
         if (answer.error.get("C"), answer.status) != (expected.error.get("C"), expected.status):
-            self.tally.fault(f"{text[:300]}\n      cluster: {answer} {answer.error.get('W', '')[:300]}\n      plain: {expected}")
+            fault = f"{text[:300]}\n      cluster: {answer} {answer.error.get('W', '')[:300]}\n      plain: {expected}"
+            if not any(re.search(pattern, fault) for pattern in DIFFERENCES):
+                self.tally.fault(fault)
         elif answer.error:
             self.tally.failing_on_both += 1
         elif is_by_hand:
             for node in self.nodes:
                 if node is not self.writer:
                     node.session.execute(text)
+
+    def on_own_ports(self, session: Session, request: bytes, text: str) -> None:
+        """An endpoint refuses to create a tablespace."""
+        if not session.on_plain(request).error:
+            for node in self.nodes:
+                node.session.execute("SET allow_in_place_tablespaces = on")
+                node.session.execute(text)
+        session.on_cluster(framed(b"Q", ""))
 
     def compare(self, read: Callable[[Server], Contents]) -> dict[Hashable, str]:
         """The writer against the plain server, and the other nodes against the writer. A fault keeps its key when the writer moves."""
@@ -469,7 +501,9 @@ class Run:
         move = [self.synapsectl, "--config", self.records[0]["config"], "writer", "move", "--to", target.name, "--timeout", "20s"]
         self.settle()
         if (done := call(*move, check=False)).returncode:
-            ways_out = re.findall(r"run there: (COMMENT ON .*? IS '.*?')", done.stdout)
+            ways_out = re.findall(r"run(?: there)?: (COMMENT ON .*? IS '.*?')", done.stdout)
+            # One with filters stays on its server, and the dumps would differ.
+            ways_out = [re.sub(r"COMMENT ON (PUBLICATION .*) IS .*", r"DROP \1", it) for it in ways_out]
             ways_out += ["SELECT lo_unlink(oid) FROM pg_largeobject_metadata"] * ("lo_unlink" in done.stdout)
             for way_out in ways_out:
                 print(f"  the switchover needs: {way_out}", flush=True)
