@@ -8,32 +8,34 @@ use crate::raw::Raw;
 use crate::void::KEYS;
 use crate::{has, start, start_with};
 
+/// No peer could follow these.
+const REFUSED: [&str; 17] = [
+    "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
+    "CREATE TABLESPACE fast LOCATION '/nowhere'",
+    "REINDEX (TABLESPACE pg_default) TABLE t",
+    "EXPLAIN ANALYZE CREATE TABLE made AS TABLE t",
+    "EXPLAIN (ANALYZE) SELECT * INTO made FROM t",
+    "DO $$ BEGIN EXECUTE 'EXPLAIN ANALYZE SELECT * INTO made FROM t'; END $$",
+    "DO 'BEGIN EXPLAIN ANALYZE CREATE TABLE made AS TABLE t WITH NO DATA; END'",
+    r#"CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS id"#,
+    "UPDATE pg_catalog.pg_attribute SET attnotnull = true WHERE attrelid = 't'::regclass",
+    "DELETE FROM pg_enum",
+    "ALTER TABLE t SET SCHEMA pg_catalog",
+    "CREATE TABLE saved AS TABLE pg_class",
+    "CREATE TABLE saved (definitions pg_index[])",
+    "ALTER TABLE t ADD signature gtsvector",
+    "CREATE FUNCTION as_app() RETURNS name LANGUAGE sql SET role = app AS 'SELECT current_user'",
+    "CREATE VIEW fresh AS SELECT 'now'::timestamptz AS since",
+    "CREATE TABLE later (at timestamp CHECK (at > 'now'))",
+];
+
 #[tokio::test]
 async fn what_only_one_server_has_stops_each_command_that_would_lose_it() {
     let mut cluster = start(&[Server::Own; 2], "").await;
     let [writer, peer] = &cluster.by_role().await;
     let mut admin = cluster.admin(peer).await;
     let subscription = "CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false)";
-    for refused in [
-        subscription,
-        "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
-        "CREATE TABLESPACE fast LOCATION '/nowhere'",
-        "REINDEX (TABLESPACE pg_default) TABLE t",
-        "EXPLAIN ANALYZE CREATE TABLE made AS TABLE t",
-        "EXPLAIN (ANALYZE) SELECT * INTO made FROM t",
-        "DO $$ BEGIN EXECUTE 'EXPLAIN ANALYZE SELECT * INTO made FROM t'; END $$",
-        "DO 'BEGIN EXPLAIN ANALYZE CREATE TABLE made AS TABLE t WITH NO DATA; END'",
-        r#"CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS id"#,
-        "UPDATE pg_catalog.pg_attribute SET attnotnull = true WHERE attrelid = 't'::regclass",
-        "DELETE FROM pg_enum",
-        "ALTER TABLE t SET SCHEMA pg_catalog",
-        "CREATE TABLE saved AS TABLE pg_class",
-        "CREATE TABLE saved (definitions pg_index[])",
-        "ALTER TABLE t ADD signature gtsvector",
-        "CREATE FUNCTION as_app() RETURNS name LANGUAGE sql SET role = app AS 'SELECT current_user'",
-        "CREATE VIEW fresh AS SELECT 'now'::timestamptz AS since",
-        "CREATE TABLE later (at timestamp CHECK (at > 'now'))",
-    ] {
+    for refused in [subscription].into_iter().chain(REFUSED) {
         assert_eq!(admin.query(refused).await, "E0A000 ZI", "{refused}");
     }
     admin.value("CREATE VIEW today AS SELECT 'now'::text::date").await;
@@ -230,6 +232,8 @@ async fn a_stored_now_becomes_the_same_time_on_all_nodes() {
         "ALTER TABLE u ALTER fixed TYPE date USING fixed::date",
         "RESET synapse.ddl_resend_limit",
         "ALTER TABLE u ALTER at TYPE timestamptz USING at::timestamptz",
+        "CREATE FUNCTION same(timestamptz = clock_timestamp()) RETURNS timestamptz IMMUTABLE RETURN $1",
+        "ALTER TABLE u ADD later timestamptz DEFAULT same()",
     ] {
         client.value(sql).await;
     }
@@ -353,12 +357,22 @@ async fn no_unique_index_becomes_valid_on_the_writer_alone() {
         "REINDEX INDEX one",
         "REINDEX INDEX CONCURRENTLY one",
         "SELECT; REINDEX TABLE t",
+        "ALTER INDEX one RENAME TO two",
     ] {
         assert_eq!(client.query(reindex).await, "E55000 ZI", "{reindex}");
         has(&client.error, "DROP INDEX");
     }
     client.value("DROP INDEX CONCURRENTLY IF EXISTS one").await;
     client.value("REINDEX TABLE t").await;
+
+    let parts = "CREATE TABLE p (v int) PARTITION BY LIST (v); CREATE TABLE p0 PARTITION OF p DEFAULT";
+    client.value(parts).await;
+    client.value("INSERT INTO p VALUES (0)").await;
+    has(
+        &client.query("CREATE INDEX CONCURRENTLY ON p0 ((1 / v))").await,
+        "E22012",
+    );
+    assert_eq!(client.query("CREATE INDEX ON p ((1 / v))").await, "E55000 ZI");
 
     // What a cancelled REINDEX CONCURRENTLY leaves is the twin of a valid index.
     let mut reader = cluster.client("n1").await;

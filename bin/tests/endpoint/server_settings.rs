@@ -53,6 +53,8 @@ async fn a_setting_reaches_a_node_that_is_up_one_that_was_down_and_one_that_join
         admin.value(sql).await;
     }
     cluster.start_again(away, What::Both).await;
+    cluster.until_ready().await;
+    cluster.settle().await;
     let server = PgBin::All(Server::Own.bin());
     cluster.ddl("DROP TABLE t").await;
     cluster.sandbox_mut().add("n4", &server, &|_| {}).await.unwrap();

@@ -163,7 +163,17 @@ BEGIN
                              = ('pg_class'::regclass, 'pg_class'::regclass, n.relation, 'i')
            JOIN pg_sequence ON seqrelid = objid;
     END IF;
-    IF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
+    -- An index of a partitioned table would take over an invalid one of a partition.
+    IF tg_tag = 'CREATE INDEX' THEN
+        PERFORM synapse.refuse_invalid(ARRAY(
+                    SELECT indexrelid
+                      FROM synapse.named(s) n JOIN pg_partitioned_table ON partrelid = n.relation,
+                           synapse.with_heirs(partrelid) AS part JOIN pg_index ON indrelid = part
+                     WHERE lead = 'on'));
+    END IF;
+    IF s.shape ~ '^(alter|comment on) index ' THEN
+        PERFORM synapse.refuse_invalid(ARRAY(SELECT relation FROM synapse.named(s)));
+    ELSIF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
         PERFORM synapse.refuse_invalid(ARRAY(
                     SELECT indexrelid
                       FROM synapse.named(s) n

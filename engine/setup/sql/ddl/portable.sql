@@ -22,6 +22,7 @@ BEGIN
                           SELECT FROM pg_proc p
                            WHERE proname = name
                              AND (provolatile = 'v'
+                                  OR proargdefaults::text ~ '[{](FUNCEXPR|SQLVALUEFUNCTION) ' AND p.oid >= 16384
                                   OR provolatile = 's'
                                      AND (p.oid >= 16384 OR pronargs = 0 OR name ~ '^(current_setting|age|pg_.*)$'))));
 END $$;
