@@ -86,7 +86,8 @@ async fn a_large_value_takes_the_memory_limit_and_its_own_size() {
     }
 }
 
-/// The peer takes longer for these rows than a schema change waits for one that makes no progress.
+/// The pause in the CHECK is the fault: the peer takes longer for these rows than a schema change waits for one that
+/// makes no progress.
 #[tokio::test]
 async fn a_schema_change_after_a_large_load_waits_for_a_peer_that_makes_progress() {
     let cluster = start_with(&[Server::Own; 2], "failover-after = '1m', wait-timeout = '3m'").await;

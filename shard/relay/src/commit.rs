@@ -12,7 +12,7 @@ const COMMIT_ID: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_
 /// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
 const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
     OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
-/// For a transaction block that the next statement may end. A node of version 0.3.0 lacks the function.
+/// For a transaction block that the next statement may end. During an upgrade a node may lack the function.
 const MARK_AT_COMMIT: &str = "DO $$ BEGIN IF pg_catalog.to_regproc('synapse.mark_at_commit') IS NOT NULL \
     THEN PERFORM synapse.mark_at_commit(); END IF; END $$";
 
