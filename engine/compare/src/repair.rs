@@ -16,6 +16,7 @@ mod equal_keys;
 mod execute;
 mod job;
 mod outcome;
+mod overwritten;
 mod policy;
 mod record;
 mod statement;

@@ -56,6 +56,12 @@ async fn rows_become_what_the_named_node_has_and_each_is_logged() {
         };
         assert_eq!(logged(&cluster, source).await, lines(sent, 't'));
         assert_eq!(logged(&cluster, other).await, lines(deleted, 'f'));
+        let (overwritten, gone) = if source == "n1" { (large(6), 1) } else { (large(1), 5) };
+        for (node, id, value) in [(source, 6, overwritten), (other, gone, large(1))] {
+            let kept = format!("key ->> 'id' = '{id}' AND before #>> '{{{other}, big}}' = {value}");
+            let kept = format!("SELECT count(*) FROM synapse.repair_log WHERE {kept}");
+            assert_eq!(cluster.number(node, &kept).await, 1, "row {id} of {other}");
+        }
         verify(&cluster, &["--repair", "--from", source, "--confirm"], 0);
         assert_eq!(
             logged(&cluster, source).await.len(),

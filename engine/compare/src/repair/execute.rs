@@ -18,7 +18,7 @@ use synapse_engine_statements::{Until, see_names};
 use tokio_postgres::{Client, Transaction};
 
 use super::record::{Record, record};
-use super::{statement, within};
+use super::{overwritten, statement, within};
 use crate::verify::collect;
 use crate::verify::compare::Readings;
 use crate::verify::read;
@@ -26,6 +26,8 @@ use crate::verify::read::tables_with;
 
 /// How long the other nodes may take to return their rows, while the rows are locked here.
 const LOOK_MAX: Duration = Duration::from_secs(10);
+/// The entries of the log go to the server whenever they have more bytes.
+const LOG_BYTES_MAX: usize = 4 << 20;
 
 /// Row values by node and key.
 type Values = BTreeMap<NodeId, BTreeMap<RowKey, RowValues>>;
@@ -54,7 +56,7 @@ pub fn execute<'a>(shared: &'a Arc<Shared>, wanted: &'a RepairRows) -> BoxFuture
         if !rows.is_empty() {
             let values = values(shared, &transaction, wanted, &catalog, &rows).await?;
             write(&transaction, wanted, &catalog, &rows).await?;
-            note(&transaction, shared.me.node, wanted, &rows, &values).await?;
+            note(shared, &transaction, wanted, &rows, &values).await?;
         }
         transaction.commit().await?;
         let (repaired, left) = (rows.len() as u64, (wanted.rows.len() - rows.len()) as u64);
@@ -159,29 +161,50 @@ async fn write(
 }
 
 async fn note(
+    shared: &Arc<Shared>,
     transaction: &Transaction<'_>,
-    me: NodeId,
     wanted: &RepairRows,
     keys: &[RowKey],
     values: &Values,
 ) -> Result<(), Error> {
-    let part = &wanted.part;
-    let records: Vec<Record> = keys
-        .iter()
-        .map(|key| {
-            let of_node = |node: &NodeId| (*node, values.get(node).and_then(|rows| rows.get(key)));
-            let before: Vec<_> = wanted.nodes.iter().map(of_node).collect();
-            let after = match wanted.act {
-                Act::Delete => None,
-                Act::Send => of_node(&me).1,
-            };
-            record(part, key, &before, after)
-        })
-        .collect();
+    let (part, me) = (&wanted.part, shared.me.node);
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for (at, key) in keys.iter().enumerate() {
+        let of_node = |node: NodeId| values.get(&node).and_then(|rows| rows.get(key));
+        let after = match wanted.act {
+            Act::Delete => None,
+            Act::Send => of_node(me),
+        };
+        let mut before = Vec::new();
+        for node in wanted.nodes.iter().copied() {
+            let mut row = of_node(node).cloned();
+            if let Some(row) = &mut row {
+                overwritten::complete(shared, node, part, row, after).await?;
+            }
+            before.push((node, row));
+        }
+        let before = Vec::from_iter(before.iter().map(|(node, row)| (*node, row.as_ref())));
+        let record = record(part, key, &before, after);
+        bytes += record.before.len();
+        records.push(record);
+        if bytes > LOG_BYTES_MAX || at + 1 == keys.len() {
+            insert(transaction, me, wanted, &std::mem::take(&mut records)).await?;
+            bytes = 0;
+        }
+    }
+    Ok(())
+}
+
+async fn insert(
+    transaction: &Transaction<'_>,
+    me: NodeId,
+    wanted: &RepairRows,
+    records: &[Record],
+) -> Result<(), Error> {
     let keys: Vec<&str> = records.iter().map(|record| record.key.as_str()).collect();
     let before: Vec<&str> = records.iter().map(|record| record.before.as_str()).collect();
     let after: Vec<Option<&str>> = records.iter().map(|record| record.after.as_deref()).collect();
-    let table = format!("{}.{}", part.schema, part.table);
+    let table = format!("{}.{}", wanted.part.schema, wanted.part.table);
     transaction
         .execute(
             statement::LOG,

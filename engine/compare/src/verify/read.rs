@@ -215,6 +215,12 @@ pub(super) fn summary(json: &str, digest: &str) -> String {
     serde_json::Value::from(format!("({} bytes, digest {digest})", json.len())).to_string()
 }
 
+/// Whether this is the [`summary`] of a value with this digest.
+pub(crate) fn is_summary(json: &str, digest: &str) -> bool {
+    let digest = digest.get(..DIGITS_SHOWN).unwrap_or(digest);
+    json.ends_with(&format!(" bytes, digest {digest})\""))
+}
+
 /// Parses the server's sum of signed 64-bit halves and reduces it modulo 2^64.
 fn half(text: &str) -> Result<u64, Error> {
     let sum: i128 = text.parse().map_err(|_| unexpected("a sum"))?;
