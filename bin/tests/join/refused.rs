@@ -62,6 +62,30 @@ async fn two_nodes_that_hold_rows_are_refused_until_one_gives_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_token_does_not_join_while_it_would_lack_something() {
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
+    for node in ["n1", "n2"] {
+        begin_anew(&mut cluster, node).await;
+        cluster.start_again(node, What::Postgres).await;
+        cluster.sql(node, TABLES).await;
+    }
+    fill(&cluster, "n1", 10).await;
+    cluster.sql("n1", "SELECT lo_create(7)").await;
+    for node in ["n1", "n2"] {
+        cluster.start_again(node, What::Engine).await;
+    }
+    let is_refused = async || {
+        let problems = cluster.status("n2").await["problems"].to_string();
+        problems.contains("only n1 has large objects").then_some(())
+    };
+    cluster.until("n2 is refused", is_refused).await;
+    assert_eq!(cluster.number("n2", "SELECT count(*) FROM t").await, 0);
+    cluster.sql("n1", "SELECT lo_unlink(7)").await;
+    cluster.until_ready().await;
+    cluster.equal(&NAMES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_replaced_while_the_others_write_and_keep_what_it_had_sent() {
     let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     cluster.ddl(TABLES).await;

@@ -29,6 +29,8 @@ SETTINGS="extension_control_path = '\$system:$HOME'"
 names=(- n1 n2 n3 b1 b2 b3)
 for i in 6 5 4 3 2 1; do
   other=$(((i - 1) / 3 * 3 + i % 3 + 1)) from=$((i % 6 + 1)) cell=$([ $i -gt 3 ] && echo b || echo main)
+  # What only n1 has was no obstacle for the nodes of b.
+  [ $i != 3 ] || sql 1 "SET synapse.ddl = 'alone'; COMMENT ON DATABASE wiki IS 'synapse: not replicated'"
   step soon ctl $from node remove "${names[i]}" --confirm --via "${names[other]}"
   step replace $i
   server $i "$NEW"

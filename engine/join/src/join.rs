@@ -3,6 +3,7 @@
 mod decide;
 mod empty;
 mod finish_join;
+mod lacking;
 mod new_cell;
 mod replace;
 
@@ -29,6 +30,7 @@ use decide::{Decision, decide};
 pub use empty::count_rows;
 use empty::{Rows, rows};
 pub use finish_join::finish_join;
+pub use lacking::only_on;
 pub use replace::{allow_writes, clear, refuse_writes, replace};
 
 /// The pause between two rounds of questions to peers.
@@ -170,6 +172,9 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
         };
         others.push((node, status));
     }
+    if empty && wanted.is_none() {
+        refuse_to_lack(shared, &others).await?;
+    }
     let members = shared.members().count();
     let donor = others.iter().find(|(_, it)| matches!(it, MemberStatus::Joined { .. }));
     if let Some(from) = donor.map(|(node, _)| *node).filter(|_| wanted.is_none())
@@ -195,6 +200,20 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
             Ok(Step::Again)
         }
         Decision::Refuse { other } => Err(both_hold(shared.me.node, other)),
+    }
+}
+
+/// `node add` has checked that, but a node with a certificate of its own needs no token. A resync is not held up.
+async fn refuse_to_lack(shared: &Arc<Shared>, others: &[(NodeId, MemberStatus)]) -> Result<(), Error> {
+    let mut things = Vec::new();
+    for (node, status) in others {
+        if matches!(status, MemberStatus::Joined { .. }) {
+            things.extend(only_on(shared, *node).await?);
+        }
+    }
+    match things.join("; ") {
+        things if things.is_empty() => Ok(()),
+        things => Err(Error::Refused(format!("this node would lack something: {things}"))),
     }
 }
 

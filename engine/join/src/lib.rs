@@ -14,4 +14,4 @@ mod join;
 
 pub mod copy;
 
-pub use join::{allow_writes, clear, count_rows, finish_join, join, member_status, refuse_writes, replace};
+pub use join::{allow_writes, clear, count_rows, finish_join, join, member_status, only_on, refuse_writes, replace};

@@ -68,7 +68,10 @@ pub(crate) async fn add(
     if !(1..=VALID_MAX).contains(&valid_seconds) {
         return Err(Failure::usage("valid_seconds: expected 1 second to 30 days"));
     }
-    super::only_here::refuse(&daemon, daemon.shared.nodes(), "a new node would lack something").await?;
+    // A node of another cell asks the members of that cell when it joins.
+    if cell.is_none_or(|cell| cell == daemon.shared.cell()) {
+        super::only_here::refuse(&daemon, daemon.shared.nodes(), "a new node would lack something").await?;
+    }
     let adding = Arc::clone(&daemon.membership).add_node(node, cell, Duration::from_secs(valid_seconds));
     let (token, expires) = adding.await?;
     Ok(Json(Added {

@@ -4,29 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synapse_engine_context::error::AskError;
-use synapse_engine_context::messages::{Answer, Request, UNKNOWN_REQUEST};
 use synapse_engine_identity::NodeId;
-use synapse_engine_links::peer_rpc::ask_one;
+use synapse_engine_join::only_on;
 
 use super::failure::Failure;
 use crate::daemon::Daemon;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What this node's server alone has.
-pub(super) async fn of(daemon: &Daemon, node: NodeId) -> Result<Vec<String>, AskError> {
-    match ask_one(&daemon.shared, node, Request::OnlyHere).await {
-        Ok(Answer::Problems(things)) => Ok(things),
-        Ok(_) => Err(AskError::unexpected_answer(node)),
-        Err(AskError::Failed { why, .. }) if why.starts_with(UNKNOWN_REQUEST) => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Fails if one of these nodes has such a thing. One that does not answer is no obstacle: its replacement must not wait.
 pub(super) async fn refuse(daemon: &Daemon, nodes: BTreeSet<NodeId>, outcome: &str) -> Result<(), Failure> {
-    let ask = async |node| tokio::time::timeout(ANSWER_TIMEOUT, of(daemon, node)).await;
+    let ask = async |node| tokio::time::timeout(ANSWER_TIMEOUT, only_on(&daemon.shared, node)).await;
     let answers = join_all(nodes.into_iter().map(ask)).await;
     let things = Vec::from_iter(answers.into_iter().flatten().flatten().flatten());
     match things.is_empty() {

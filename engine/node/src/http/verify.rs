@@ -17,11 +17,11 @@ use synapse_engine_compare::repair::{self, By, RepairError, Repaired};
 use synapse_engine_compare::verify::tell::{Event, Tell};
 use synapse_engine_compare::verify::{self, Verdict, VerifyError, VerifyRequest};
 use synapse_engine_identity::NodeId;
+use synapse_engine_join::only_on;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::failure::Failure;
-use super::only_here;
 use crate::daemon::Daemon;
 
 /// How an answer is given.
@@ -47,7 +47,7 @@ pub(super) async fn verify(daemon: Arc<Daemon>, query: Vec<(String, String)>) ->
         let mut unreplicated = Vec::new();
         if wanted.tables.is_empty() && daemon.shared.peers_expected() > 0 {
             for node in daemon.shared.nodes() {
-                unreplicated.extend(only_here::of(&daemon, node).await.map_err(VerifyError::Ask)?);
+                unreplicated.extend(only_on(&daemon.shared, node).await.map_err(VerifyError::Ask)?);
             }
         }
         Ok((equal && unreplicated.is_empty(), unreplicated))
