@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use synapse_engine_sandbox::PgBin;
+
 use crate::cluster::{Server, What};
 use crate::raw::Raw;
 use crate::void::KEYS;
@@ -141,6 +143,30 @@ async fn a_publication_and_a_role_are_on_the_next_writer_or_the_switchover_is_re
 
     admin.value("DROP PUBLICATION shop").await;
     cluster.until_value(writer, published, "").await;
+}
+
+#[tokio::test]
+async fn a_publication_follows_the_writer_after_the_last_feed_and_on_a_new_node() {
+    let mut cluster = start(&[Server::Own; 2], "").await;
+    let mut admin = cluster.admin("n1").await;
+    admin.value("CREATE PUBLICATION shop").await;
+    admin.value("ALTER PUBLICATION shop ADD TABLE t").await;
+    let create = ["feed", "create", "once", "--publication", "shop"];
+    for command in [&create[..], &["feed", "drop", "once", "--confirm"]] {
+        has(&cluster.ctl("n1", command).await, "exit 0");
+    }
+    let versions = "SELECT count(*) FROM synapse.feed_publications";
+    cluster.until_value("n1", versions, "1").await;
+    let server = PgBin::All(Server::Own.bin());
+    cluster.sandbox_mut().add("n3", &server, &|_| {}).await.unwrap();
+    cluster.until_ready().await;
+    cluster.move_to("n3").await;
+    has(&cluster.ctl("n3", &["verify"]).await, "exit 0");
+
+    let mut admin = cluster.admin("n3").await;
+    admin.value("ALTER PUBLICATION shop DROP TABLE t").await;
+    let published = "SELECT count(*) FROM pg_publication_tables WHERE pubname = 'shop'";
+    cluster.until_value("n1", published, "0").await;
 }
 
 #[tokio::test]

@@ -102,10 +102,10 @@ for i in 1 2; do repair $i "SET synchronous_commit = local; UPDATE item SET name
 links resume
 soon says 'copy*lost: writes of public.item on different nodes have conflicted' ctl 1 feed list
 
-# Without a feed nothing is left of them.
+# Without a feed only the last version of each publication is left.
 soon sql 9 'DROP SUBSCRIPTION copy'
 says 'no feeds' ctl 1 feed list
 for i in 1 2 3; do
-  soon is 0 sql $i 'SELECT (SELECT count(*) FROM synapse.feed_rounds) + (SELECT count(*) FROM synapse.feed_publications)'
+  soon is 0 sql $i 'SELECT (SELECT count(*) FROM synapse.feed_rounds) + (SELECT count(*) - count(DISTINCT name) FROM synapse.feed_publications)'
   soon eval "! grep -q has_feeds \"\$(sed -n 's/^data-dir = \"\\(.*\\)\"/\\1/p' n$i.toml)/node.json\""
 done

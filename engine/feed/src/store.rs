@@ -17,11 +17,13 @@ use crate::node::Node;
 
 const FEEDS: &str = "SELECT name, publications, confirmed, is_temporary, is_active, lost, coalesce(extract(epoch FROM now() - \
     (SELECT made FROM synapse.feed_rounds WHERE ends > confirmed ORDER BY ends LIMIT 1))::float8, 0) FROM synapse.feeds ORDER BY name";
-/// The round that the slowest feed has confirmed last stays, because it says what journals have to keep.
+/// The round that the slowest feed has confirmed last stays, because it says what journals have to keep. The last version
+/// of a publication stays too, because the other nodes' copies follow it.
 const TRIM: &str = "DELETE FROM synapse.feed_rounds WHERE ends < coalesce((SELECT max(ends) FROM synapse.feed_rounds \
         WHERE ends <= (SELECT min(confirmed) FROM synapse.feeds WHERE lost IS NULL)), 9223372036854775807); \
-    DELETE FROM synapse.feed_publications p WHERE NOT EXISTS (TABLE synapse.feeds) OR EXISTS (SELECT FROM synapse.feed_publications \
-        WHERE name = p.name AND version > p.version AND version <= (SELECT published FROM synapse.feed_rounds ORDER BY ends LIMIT 1))";
+    DELETE FROM synapse.feed_publications p WHERE EXISTS (SELECT FROM synapse.feed_publications \
+        WHERE name = p.name AND version > p.version AND (NOT EXISTS (TABLE synapse.feeds) \
+            OR version <= (SELECT published FROM synapse.feed_rounds ORDER BY ends LIMIT 1)))";
 /// A sender reads so many rounds at a time.
 const ROUNDS: &str = "SELECT round FROM synapse.feed_rounds WHERE ends > $1 AND ends <= $2 ORDER BY ends LIMIT 32";
 const BEFORE: &str = "SELECT round FROM synapse.feed_rounds WHERE ends <= $1 ORDER BY ends DESC LIMIT 1";

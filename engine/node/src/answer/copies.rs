@@ -15,7 +15,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::Origin;
 use synapse_engine_join::copy::WORKERS;
-use synapse_engine_setup::{Column, DISPLACED, Generated, OF_CELLS, OF_FEEDS, RIVALS, SCHEMA, SPARES};
+use synapse_engine_setup::{Column, DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA, SPARES};
 use synapse_engine_statements::{CopySource, DisplacedTable, SynchronousCommit};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
@@ -203,7 +203,6 @@ pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
         let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
         // Nor has it the tables that are empty without a second cell.
         let unused = OF_CELLS.contains(&table.name.as_str()) && !daemon.moves.has_cells()
-            || OF_FEEDS.contains(&table.name.as_str()) && !synapse_engine_context::feeds::exist(shared)
             || table.name == SPARES && !daemon.writer.loans.are_made();
         table.schema == SCHEMA && (unknown || unused || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
