@@ -211,6 +211,13 @@ async fn one_key_on_one_node_changes_who_writes_in_the_whole_cluster() {
         let key = format!("[cluster]\nwriters = '{}'", format!("{writers:?}").to_lowercase());
         let with_key = |text: &str| text.replace("\nwriters = 'many'", "").replace("[cluster]", &key);
         cluster.reconfigure("n2", with_key).await;
+        // Each daemon restarts for it, at its own time.
+        let rows = i64::from(writers == Writers::One);
+        for node in cluster.names() {
+            let sql = "SELECT count(*) FROM synapse.one_writer";
+            let follows = async || (cluster.number(&node, sql).await == rows).then_some(());
+            cluster.until("a daemon has restarted", follows).await;
+        }
         let has_changed = async || {
             let mut refused = 0;
             for node in cluster.names() {

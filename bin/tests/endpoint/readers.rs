@@ -89,10 +89,9 @@ async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
     assert_eq!(client.value("SELECT ### 1000").await, "1");
     assert_eq!(client.reported["default_transaction_read_only"], "off");
     cluster.settle().await;
-    assert_eq!(
-        reader.query("BEGIN; SELECT max(id) FROM t").await,
-        "BEGIN T (1000) SELECT 1 ZT"
-    );
+    // Any query may run that operator now. A string that begins a transaction and may write is not retried.
+    reader.value("BEGIN").await;
+    assert_eq!(reader.query("SELECT max(id) FROM t").await, "T (1000) SELECT 1 ZT");
     cluster.kill(a, What::Both).await;
     assert_ne!(&cluster.runs_on(reader, PORT).await, a);
 }

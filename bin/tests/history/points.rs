@@ -81,7 +81,9 @@ pub(crate) async fn check(stage: &mut Stage, settings: &Settings, began: SystemT
     patiently(async || stage.ctl("n1").run(&["backup", "point", "last"]).await)
         .await
         .unwrap();
-    let (times, mut found) = (listed(stage).await, to_moments(stage, settings, began).await);
+    let (mut times, mut found) = (listed(stage).await, to_moments(stage, settings, began).await);
+    // The daemons take their first backups, and make points, before the tables exist.
+    times.retain(|time| humantime::parse_rfc3339_weak(time.trim_end_matches("+00")).unwrap() > began);
     for node in stage.cluster.names() {
         stage.cluster.kill(&node, What::Both).await;
     }
