@@ -8,7 +8,7 @@ use synapse_engine_sandbox::PgBin;
 use crate::cluster::{Server, What};
 use crate::raw::Raw;
 use crate::void::KEYS;
-use crate::{has, start, start_with};
+use crate::{APP, has, start, start_with};
 
 /// No peer could follow these.
 const REFUSED: [&str; 17] = [
@@ -159,13 +159,16 @@ async fn a_publication_follows_the_writer_after_the_last_feed_and_on_a_new_node(
     cluster.until_value("n1", versions, "1").await;
     let server = PgBin::All(Server::Own.bin());
     cluster.sandbox_mut().add("n3", &server, &|_| {}).await.unwrap();
+    let table = "SET ROLE app; CREATE TABLE t (id bigint PRIMARY KEY, v int)";
+    cluster.sql_alone("n3", &format!("{APP}; {table}")).await;
     cluster.until_ready().await;
+    let published = "SELECT count(*) FROM pg_publication_tables WHERE pubname = 'shop'";
+    assert_eq!(cluster.number("n3", published).await, 1);
     cluster.move_to("n3").await;
     has(&cluster.ctl("n3", &["verify"]).await, "exit 0");
 
     let mut admin = cluster.admin("n3").await;
     admin.value("ALTER PUBLICATION shop DROP TABLE t").await;
-    let published = "SELECT count(*) FROM pg_publication_tables WHERE pubname = 'shop'";
     cluster.until_value("n1", published, "0").await;
 }
 

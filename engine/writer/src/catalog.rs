@@ -12,10 +12,12 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{self, BoxFuture, FutureExt};
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
+use synapse_engine_setup::LeftOut;
 use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
 use tokio_postgres::Client;
 
+use crate::digest::digest;
 use crate::error::Error;
 use crate::host::FailoverHost;
 use crate::local::Local;
@@ -58,27 +60,46 @@ const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c
     WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '
       AND (relpersistence <> 't' OR NOT EXISTS (SELECT FROM pg_class o WHERE o.relname = c.relname AND o.relpersistence <> 't'))";
 
-/// One reading of the catalogue, for all endpoints. It outlasts a question that has timed out.
-type Reading = future::Shared<BoxFuture<'static, Result<Catalog, Arc<Error>>>>;
+/// One reading of the catalogue, for all endpoints, with a digest of what the server had just before. It outlasts a
+/// question that has timed out.
+type Reading = future::Shared<BoxFuture<'static, Result<(u64, Catalog), Arc<Error>>>>;
 
 /// Reads the catalogue once for each of its versions.
 #[derive(Debug, Default)]
 pub(crate) struct CatalogReader {
-    /// The last reading, with the versions that it was begun for.
-    last: Mutex<Option<([u64; 2], Reading)>>,
+    /// The last reading, with a digest of the versions that it was begun for.
+    last: Mutex<Option<(u64, Reading)>>,
 }
 
 impl CatalogReader {
     pub(crate) async fn catalog(&self, host: &FailoverHost) -> Result<Catalog, Error> {
-        let version = [versions::of_code(host).await?, versions::of_rest(&host.local).await?];
-        let has_cells = host.cell.report().is_some();
+        let (shared, has_cells) = (Arc::clone(&host.local.shared), host.cell.report().is_some());
+        let versions = [versions::of_code(host).await?, versions::of_objects(&host.local).await?];
+        let wanted = digest(&(versions, shared.directory().fingerprint));
         let reading = {
-            let (mut last, shared) = (self.last.lock().expect(UNPOISONED), Arc::clone(&host.local.shared));
-            last.take_if(|(of, reading)| *of != version || matches!(reading.peek(), Some(Err(_))));
-            let new = async move { read(&shared, has_cells).await.map_err(Arc::new) };
-            last.get_or_insert_with(|| (version, new.boxed().shared())).1.clone()
+            let mut last = self.last.lock().expect(UNPOISONED);
+            let before = last.take_if(|(of, reading)| *of != wanted || matches!(reading.peek(), Some(Err(_))));
+            let before = before.and_then(|(_, reading)| reading.peek()?.clone().ok());
+            let new = async move { renew(&shared, has_cells, versions, before).await.map_err(Arc::new) };
+            last.get_or_insert_with(|| (wanted, new.boxed().shared())).1.clone()
         };
-        reading.await.map_err(Error::Catalog)
+        reading.await.map(|(_, catalog)| catalog).map_err(Error::Catalog)
+    }
+}
+
+/// The daemon's own list of tables follows a change late, and must not cause a second reading. By then the next
+/// migration may have locked a table whose policies are printed, and may wait for that very reading.
+async fn renew(
+    shared: &Arc<Shared>,
+    has_cells: bool,
+    versions: [u64; 2],
+    before: Option<(u64, Catalog)>,
+) -> Result<(u64, Catalog), Error> {
+    let tables = synapse_engine_context::tables::catalog(shared).await?;
+    let now = digest(&(versions, tables.fingerprint()));
+    match before {
+        Some((then, catalog)) if then == now => Ok((now, catalog)),
+        Some(_) | None => Ok((now, read(shared, has_cells, tables.why_not_replicated).await?)),
     }
 }
 
@@ -106,7 +127,7 @@ pub(crate) async fn types(local: &Local) -> Result<Types, Error> {
 }
 
 /// The reading takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.
-async fn read(shared: &Arc<Shared>, has_cells: bool) -> Result<Catalog, Error> {
+async fn read(shared: &Arc<Shared>, has_cells: bool, left_out: Vec<LeftOut>) -> Result<Catalog, Error> {
     let (session, mut catalog) = (sql::connect(shared, "catalogue").await?, Catalog::default());
     session.batch_execute("SET jit = off").await?;
     for row in session.query(FUNCTIONS, &[]).await? {
@@ -117,9 +138,6 @@ async fn read(shared: &Arc<Shared>, has_cells: bool) -> Result<Catalog, Error> {
         };
         catalog.functions.insert(row.try_get(0)?, function);
     }
-    let left_out = synapse_engine_context::tables::catalog(shared)
-        .await?
-        .why_not_replicated;
     catalog
         .relations
         .extend(left_out.into_iter().map(|table| (table.name, Effect::Local)));

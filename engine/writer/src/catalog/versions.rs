@@ -56,11 +56,13 @@ pub(super) async fn of_code(host: &FailoverHost) -> Result<u64, Error> {
     })
 }
 
-pub(super) async fn of_rest(local: &Local) -> Result<u64, Error> {
-    Ok(digest(&(
-        version(local, VERSION).await?,
-        local.shared.directory().fingerprint,
-    )))
+pub(super) async fn of_objects(local: &Local) -> Result<u64, Error> {
+    version(local, VERSION).await
+}
+
+async fn of_rest(local: &Local) -> Result<u64, Error> {
+    let objects = of_objects(local).await?;
+    Ok(digest(&(objects, local.shared.directory().fingerprint)))
 }
 
 /// Reads the versions of the catalogue, and has them announced.
