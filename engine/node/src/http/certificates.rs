@@ -69,7 +69,8 @@ pub(crate) async fn add(
         return Err(Failure::usage("valid_seconds: expected 1 second to 30 days"));
     }
     // A node of another cell asks the members of that cell when it joins.
-    if cell.is_none_or(|cell| cell == daemon.shared.cell()) {
+    let joined = cell.or_else(|| daemon.membership.state()?.cell_of(node?));
+    if joined.is_none_or(|cell| cell == daemon.shared.cell()) {
         super::only_here::refuse(&daemon, daemon.shared.nodes(), "a new node would lack something").await?;
     }
     let adding = Arc::clone(&daemon.membership).add_node(node, cell, Duration::from_secs(valid_seconds));
