@@ -75,7 +75,7 @@ pub(crate) fn ready(binding: &mut Binding<'_>, status: Status) {
         if committed {
             relay
                 .output
-                .give_up("It began in one exchange with the commit of another.");
+                .give_up("The exchange in which it began may have committed another.");
         }
         (relay.transaction.commit, relay.transaction.wrote) = (
             Commit::NotSent,
