@@ -124,6 +124,29 @@ async fn a_member_is_replaced_while_the_others_write_and_keep_what_it_had_sent()
     cluster.equal(&NAMES).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_rows_are_restored_from_a_node_while_it_is_copied() {
+    let cluster = Cluster::start(&[Server::Own; 2]).await;
+    cluster.ddl(TABLES).await;
+    fill(&cluster, "n1", 10).await;
+    cluster.settle().await;
+    let (into, from) = (&cluster.node("n1").dsn, &cluster.node("n2").dsn);
+    let restore = [
+        "table", "restore", "t", "--where", "true", "--dsn", into, "--from", from,
+    ];
+    let said = || String::from_utf8(cluster.synapsectl("n1", &restore).stderr).unwrap();
+    // The copy waits for this lock.
+    let holder = cluster.session("n1").await;
+    holder.batch_execute("BEGIN; LOCK TABLE k").await.unwrap();
+    replaced(&cluster, "n2", "n1");
+    let has_begun = async || (cluster.number("n2", "SELECT synapse.is_whole()::int").await == 0).then_some(());
+    cluster.until("n2 is being copied", has_begun).await;
+    assert!(said().contains("was being copied"), "{}", said());
+    holder.batch_execute("COMMIT").await.unwrap();
+    cluster.until_ready().await;
+    assert!(!said().contains("error"), "{}", said());
+}
+
 fn replaced(cluster: &Cluster, node: &str, from: &str) {
     let done = cluster.synapsectl(node, &["node", "join", "--from", from, "--replace-local", "--confirm"]);
     assert!(done.status.success(), "{done:?}");

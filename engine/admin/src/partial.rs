@@ -1,4 +1,5 @@
-//! With several cells, a server that `table restore` reads or writes may have only a part of the table.
+//! A server that a restore reads or writes may have only a part of a table: as one of several cells, or as a node that is
+//! being copied.
 
 use anyhow::{Context, ensure};
 use synapse_engine_context::sql::Server;
@@ -13,6 +14,8 @@ const LACKED_SHARDS: &str = "SELECT FROM synapse_restored.state WHERE bit_count(
 const IS_SHARDED: &str = "SELECT FROM synapse.table_kinds \
     WHERE kind = 'sharded' AND \"table\" = coalesce(pg_partition_root(to_regclass($1)), to_regclass($1))";
 const IS_ONE_OF_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
+const SAYS_IF_WHOLE: &str = "SELECT FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace \
+    WHERE nspname = 'synapse' AND proname = 'is_whole'";
 
 /// What a server has of a table.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +46,21 @@ pub(crate) async fn is_endpoint(dsn: &Dsn) -> anyhow::Result<bool> {
     tokio::spawn(connection);
     let is_unset = "SELECT current_setting('synapse.pool', true) IS NULL";
     Ok(client.query_one(is_unset, &[]).await?.try_get(0)?)
+}
+
+/// Fails for a server that was being copied from a peer. Each of its tables may be empty, or of another moment.
+pub(crate) async fn require_whole(server: &Client) -> anyhow::Result<()> {
+    if server.query_opt(SAYS_IF_WHOLE, &[]).await?.is_some() {
+        ensure!(
+            server
+                .query_one("SELECT synapse.is_whole()", &[])
+                .await?
+                .get::<_, bool>(0),
+            "at that moment this node was being copied from a peer, so it lacks rows; hint: use the archive of another node \
+             (--folder), or a moment before or after that copy"
+        );
+    }
+    Ok(())
 }
 
 pub(crate) async fn share(server: &Client, is_endpoint: bool, table: &str) -> anyhow::Result<Share> {

@@ -244,6 +244,8 @@ impl Recovery {
         if !has_table(client, "synapse.node").await? || has_table(client, "synapse_restored.state").await? {
             return Ok(());
         }
+        let whole = crate::partial::require_whole(client).await;
+        whole.with_context(|| format!("{}, in {}", self.chosen.url, self.directory.display()))?;
         // The backup may be of an earlier release.
         let role = outline.map_or(ROLE, |it| &it.role);
         synapse_engine_setup::roll_back_parts(client).await?;

@@ -17,6 +17,7 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::Archives;
 use crate::archives::Chosen;
+use crate::partial::require_whole;
 use crate::server::ROLE;
 use crate::survey::{Overview, Stop, Stops, Survey, Until};
 
@@ -89,6 +90,7 @@ impl Scratches {
             return Ok(None);
         };
         let (scratch, owner) = Scratch::restore(&chosen, self.directory.clone(), login).await?;
+        require_whole(&owner).await.with_context(|| chosen.url.to_string())?;
         if let Some(commits) = commits {
             let role = chosen.nameplate.as_ref().map_or(ROLE, |it| &it.outline.role);
             let superuser = scratch

@@ -6,6 +6,7 @@ mod finish_join;
 mod lacking;
 mod new_cell;
 mod replace;
+mod whole;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +116,7 @@ async fn step(shared: &Arc<Shared>, membership: &Membership) -> Result<Step, Err
                 return Ok(Step::Waits(format!("waits for {from} to answer before it is copied")));
             }
             shared.server.enter(Phase::Copying);
+            whole::ends(&sql::connect(shared, "join").await?).await?;
             copy::fill(shared, membership, from).await?;
             Ok(Step::Again)
         }

@@ -184,6 +184,19 @@ DO $$ BEGIN
     END IF;
 END $$;
 
+-- `is_whole`: false while the tables are emptied and copied from a peer. The archive has those moments too, and a
+-- restore asks for it.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.node'::regclass AND attname = 'is_whole') THEN
+        ALTER TABLE synapse.node ADD is_whole boolean NOT NULL DEFAULT true;
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.is_whole() RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT NOT EXISTS (SELECT FROM synapse.node WHERE NOT is_whole) $$;
+
 -- On the writer of main: up to where other cells may have numbers, besides their spare ones.
 CREATE TABLE IF NOT EXISTS synapse.loans (sequence regclass PRIMARY KEY, upto bigint NOT NULL);
 

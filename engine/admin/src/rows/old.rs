@@ -8,7 +8,7 @@ use synapse_shard_map::ShardSet;
 use tokio_postgres::Client;
 
 use super::{COLUMNS, SETTINGS, Source, connect};
-use crate::partial::{Share, is_endpoint, require_all_old_rows, share};
+use crate::partial::{Share, is_endpoint, require_all_old_rows, require_whole, share};
 use crate::scratch::{Scratch, Scratches};
 use crate::survey::require_fit;
 
@@ -45,7 +45,11 @@ pub(super) struct Wanted<'a> {
 impl Old {
     pub(super) async fn open(source: &Source, (user, database): (&str, &str)) -> anyhow::Result<Old> {
         let (client, scratch, rest) = match source {
-            Source::Server(dsn) => (connect(dsn).await?, None, None),
+            Source::Server(dsn) => {
+                let client = connect(dsn).await?;
+                require_whole(&client).await?;
+                (client, None, None)
+            }
             Source::Archives {
                 archives,
                 at,

@@ -66,6 +66,7 @@ fn behind(shared: &Shared, target: &VersionVector) -> String {
 async fn joined(shared: &Arc<Shared>) -> Result<(), Error> {
     // From here on applications may write: their transactions have seen everything that the copies hold.
     let mut client = sql::connect(shared, "join").await?;
+    super::whole::begins(&client).await?;
     synapse_engine_setup::lower_fence(&mut client).await?;
     shared.change_state(|state| state.join = Join::Joined { whole_for: None })?;
     shared.joining.change(|progress| *progress = super::Progress::default());

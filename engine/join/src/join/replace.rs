@@ -85,6 +85,7 @@ pub fn clear<'a>(shared: &'a Arc<Shared>, client: &'a mut Client, from: NodeId) 
         }
         synapse_engine_setup::raise_fence(client, &exclusions(shared)).await?;
         refresh(shared, client).await?;
+        super::whole::ends(client).await?;
         empty(shared, client).await?;
         tracing::warn!("deleted all rows of the replicated tables");
         shared.change_state(|state| {

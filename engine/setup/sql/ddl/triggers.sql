@@ -32,4 +32,4 @@ GRANT SELECT ON synapse.schema_versions TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.fence, synapse.last_refusal, synapse.lock_versions, synapse.record_version,
     synapse.statements, synapse.take_settings, synapse.lend_role, synapse.follow_roles,
     synapse.reserve_drawn, synapse.note_contents, synapse.require_trust, synapse.how_to_trust,
-    synapse.path_in_script, synapse.before_reindex, synapse.mark_at_commit TO PUBLIC;
+    synapse.path_in_script, synapse.before_reindex, synapse.mark_at_commit, synapse.is_whole TO PUBLIC;
