@@ -99,6 +99,8 @@ pub(crate) async fn initialize(
 
 fn command(bin: &Path, port: u16) -> Command {
     let mut command = Command::new(bin.join("pgbench"));
+    // An endpoint offers TLS, and the other side does not.
+    command.env("PGSSLMODE", "disable");
     command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port.to_string()]);
     command
 }
