@@ -14,6 +14,9 @@ CREATE TABLE IF NOT EXISTS synapse.one_writer (
     excluded     jsonb   NOT NULL
 );
 
+-- A row is inserted and deleted at once, as in synapse.commit_calls.
+CREATE UNLOGGED TABLE IF NOT EXISTS synapse.own_commits ();
+
 -- A session of the daemon holds this lock, so it ends with that process.
 CREATE OR REPLACE FUNCTION synapse.takes_writes() RETURNS boolean
 LANGUAGE sql
@@ -85,16 +88,26 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION synapse.admit_write(p_table oid) RETURNS void
+-- As at_commit(), which would test the condition of each of its triggers. This runs for each commit of the own port.
+CREATE OR REPLACE FUNCTION synapse.at_own_commit() RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_row tid;
 BEGIN
-    IF synapse.noted('commit_as_writer', NULL) IS NULL THEN
-        IF synapse.require_writer(p_table) THEN
-            PERFORM synapse.at_commit('commit_as_writer');
-        END IF;
-    END IF;
+    SET CONSTRAINTS synapse.commit_as_writer DEFERRED;
+    INSERT INTO synapse.own_commits DEFAULT VALUES RETURNING ctid INTO v_row;
+    DELETE FROM synapse.own_commits WHERE ctid = v_row;
+    RETURN synapse.note('commit_as_writer', 'due');
 END $$;
+
+-- Returns the note. It is one expression, so its callers inline it, and start no executor for it.
+CREATE OR REPLACE FUNCTION synapse.admit_write(p_table oid) RETURNS text
+LANGUAGE sql
+AS $$
+    SELECT coalesce(synapse.noted('commit_as_writer', NULL),
+                    CASE WHEN synapse.require_writer(p_table) THEN synapse.at_own_commit() END)
+$$;
 
 -- An endpoint calls it in a transaction block, before a text that may commit. No trigger has seen the writes so far.
 CREATE OR REPLACE FUNCTION synapse.mark_at_commit() RETURNS void
@@ -103,8 +116,9 @@ AS $$
 BEGIN
     IF current_setting('synapse.port', true) = 'writer' THEN
         PERFORM set_config('synapse.port', 'self-committing', false);
-        PERFORM synapse.at_commit('commit_as_writer')
-          WHERE pg_current_xact_id_if_assigned() IS NOT NULL AND current_setting('transaction_read_only') = 'off';
+        PERFORM synapse.at_own_commit()
+          WHERE pg_current_xact_id_if_assigned() IS NOT NULL AND current_setting('transaction_read_only') = 'off'
+            AND synapse.noted('commit_as_writer', NULL) IS NULL;
     END IF;
 END $$;
 
@@ -112,8 +126,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.send_warnings() RETURNS text
 LANGUAGE sql
 AS $$
-    SELECT pg_catalog.set_config('client_min_messages', 'warning', true)
-     WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.=) 'error'
+    SELECT CASE WHEN pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.=) 'error'
+                THEN pg_catalog.set_config('client_min_messages', 'warning', true) END
 $$;
 
 -- Each table has it. It does not fire for an endpoint's connections to the writer, or for replicated rows.
@@ -121,8 +135,7 @@ CREATE OR REPLACE FUNCTION synapse.before_write() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.admit_write(tg_relid);
-    IF tg_op = 'TRUNCATE' THEN
+    IF synapse.admit_write(tg_relid) IS NOT NULL AND tg_op = 'TRUNCATE' THEN
         PERFORM synapse.note('has_truncated', 'true');
     END IF;
     RETURN CASE tg_op WHEN 'DELETE' THEN old ELSE new END;
@@ -160,8 +173,11 @@ BEGIN
     END IF;
     -- What the client has asked for counts, and what the server or the role has by default does not.
     IF v_level IS NOT NULL AND current_setting('synchronous_commit') NOT IN (v_level, 'remote_apply') THEN
+        -- Only this function has a setting's source. pg_settings would first store all of its rows.
         PERFORM set_config(name, v_level, true)
-           FROM pg_settings WHERE name = 'synchronous_commit' AND source NOT IN ('client', 'session');
+           FROM (SELECT (it).name, (it).source FROM (SELECT pg_show_all_settings()) AS settings (it)
+                  WHERE (it).name = 'synchronous_commit' LIMIT 1) AS found
+          WHERE source NOT IN ('client', 'session');
         -- COMMIT PREPARED fires no trigger, and any session may run it.
         IF FOUND AND current_query() ~* '(^|;|\*/)\s*prepare\s+transaction\s+e?[''$]' THEN
             RAISE feature_not_supported USING
@@ -181,7 +197,14 @@ BEGIN
     RETURN NULL;
 END $$;
 
-DO $$ BEGIN PERFORM synapse.create_at_commit('commit_as_writer'); END $$;
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_trigger
+                    WHERE (tgrelid, tgname) = ('synapse.own_commits'::regclass, 'commit_as_writer')) THEN
+        CREATE CONSTRAINT TRIGGER commit_as_writer AFTER INSERT ON synapse.own_commits INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION synapse.commit_as_writer();
+        ALTER TABLE synapse.own_commits ENABLE ALWAYS TRIGGER commit_as_writer;
+    END IF;
+END $$;
 
 -- Ends the sessions that have written on the own port of a former writer. Those that wait for a quorum must not be
 -- told of a commit that may be void, and the others hold locks that replicated rows need. Returns how many there were.
