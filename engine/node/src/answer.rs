@@ -29,6 +29,7 @@ use synapse_engine_statements::DisplacedTable;
 use tokio::sync::mpsc;
 
 use crate::daemon::Daemon;
+pub(crate) use another::KeptKeys;
 pub(crate) use copies::OpenCopy;
 use hold::{hold, resume};
 pub(crate) use new_cells::NewCells;
@@ -98,7 +99,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,
         Request::SchemaChange(question) => Answer::SchemaChange(daemon.schema.answer(question).await?),
-        Request::StandingRows(wanted) => return texts::standing(shared, &wanted, parts).await,
+        Request::StandingRows(wanted) => return texts::standing(shared, &daemon.kept_keys, &wanted, parts).await,
         Request::RowTexts {
             schema,
             table,

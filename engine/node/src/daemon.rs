@@ -19,7 +19,7 @@ use synapse_shard_cells::Moves;
 use synapse_shard_endpoint::{Cluster, Endpoint};
 use tokio::sync::watch;
 
-use crate::answer::{NewCells, OpenCopy};
+use crate::answer::{KeptKeys, NewCells, OpenCopy};
 use crate::audit::Auditor;
 use crate::backups::Backups;
 use crate::checks::Checks;
@@ -57,6 +57,7 @@ pub(crate) struct Daemon {
     pub(crate) building: Arc<tokio::sync::Mutex<()>>,
     /// Copies of this node that joining peers are taking.
     pub(crate) copies: Mutex<BTreeMap<u64, Arc<OpenCopy>>>,
+    pub(crate) kept_keys: KeptKeys,
     /// Held while a resync of this node begins. It is no source meanwhile, so two nodes cannot replace each other's rows.
     pub(crate) resync: tokio::sync::Mutex<()>,
     restarts: AtomicBool,
@@ -107,6 +108,7 @@ impl Daemon {
             building: Arc::default(),
             keys,
             copies: Mutex::default(),
+            kept_keys: KeptKeys::default(),
             resync: tokio::sync::Mutex::default(),
             restarts: AtomicBool::new(false),
             heard,

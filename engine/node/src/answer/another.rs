@@ -1,15 +1,56 @@
 //! Checks whether the rows that now have some keys are those that a peer asks about.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use synapse_engine_change::Change;
 use synapse_engine_context::damage;
 use synapse_engine_context::error::Error;
-use synapse_engine_context::shared::Shared;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::stream::{NodeKernel, lock};
-use synapse_engine_identity::{ColumnId, RowId, VersionVector};
-use synapse_engine_plan::{Removal, replaces, take_away};
+use synapse_engine_identity::{ColumnId, RowId, TableId, VersionVector};
+use synapse_engine_plan::{Mapping, Removal, Tables, replaces, rows_of, take_away};
+
+/// For each table, two positions between which the journals have no change of a key. A large undo asks once for each
+/// slice, and its rows were usually written again by the retry. A search of all that for each slice would take quadratic
+/// time.
+#[derive(Debug, Default)]
+pub(crate) struct KeptKeys(Mutex<BTreeMap<TableId, [VersionVector; 2]>>);
+
+impl KeptKeys {
+    /// As [`taken_away`] by key changes. All of `rows` are of one table.
+    pub(super) async fn moved(
+        &self,
+        shared: &Shared,
+        kernel: &Mutex<NodeKernel>,
+        rows: &[RowId],
+        seen: &VersionVector,
+    ) -> Result<BTreeSet<RowId>, Error> {
+        let Some(RowId { table, .. }) = rows.iter().find(|row| is_written_since(kernel, **row, seen)) else {
+            return Ok(BTreeSet::new());
+        };
+        let (mut searched, now, directory) = (seen.clone(), applied(shared, kernel), shared.directory());
+        if let Some([from, to]) = self.0.lock().expect(UNPOISONED).get(table)
+            && seen.covers_all(from)
+        {
+            searched.join(to);
+        }
+        let changes_key = |change: &Change<'_>| {
+            if matches!(change, Change::Update { old: Some(_), .. })
+                && let Some(found) = directory.find(change.relation()).filter(|it| it.id == *table)
+                && let Ok(mapping) = Mapping::of_applied(change.relation(), &found)
+            {
+                return rows_of(&mapping, change)[1].is_some();
+            }
+            false
+        };
+        if any_unseen(shared, kernel, &searched, changes_key).await? {
+            return taken_away(shared, kernel, rows, seen, Removal::KeyChange).await;
+        }
+        self.0.lock().expect(UNPOISONED).insert(*table, [seen.clone(), now]);
+        Ok(BTreeSet::new())
+    }
+}
 
 /// Those of `rows` that were removed from their key by a transaction that is applied here and that the peer has not `seen`.
 /// What this node's capture has read counts as applied.
@@ -60,6 +101,13 @@ fn is_written_since(kernel: &Mutex<NodeKernel>, row: RowId, seen: &VersionVector
     known.into_iter().any(|txn| !seen.covers(txn))
 }
 
+fn applied(shared: &Shared, kernel: &Mutex<NodeKernel>) -> VersionVector {
+    let kernel = lock(kernel);
+    let mut applied = VersionVector::clone(kernel.stamper().applied());
+    applied.advance(shared.me, kernel.stamper().state().captured);
+    applied
+}
+
 /// Visits the changes that are applied here and not `seen`, until `is_last` accepts one.
 async fn any_unseen(
     shared: &Shared,
@@ -67,12 +115,7 @@ async fn any_unseen(
     seen: &VersionVector,
     mut is_last: impl FnMut(&Change<'_>) -> bool,
 ) -> Result<bool, Error> {
-    let applied = {
-        let kernel = lock(kernel);
-        let mut applied = VersionVector::clone(kernel.stamper().applied());
-        applied.advance(shared.me, kernel.stamper().state().captured);
-        applied
-    };
+    let applied = applied(shared, kernel);
     for (origin, up_to) in applied.iter().filter(|(origin, up_to)| *up_to > seen.get(*origin)) {
         // What is pruned, the peer has applied.
         let log = shared.logs.journal.log(origin)?;

@@ -22,7 +22,7 @@ use synapse_engine_statements::{
 use tokio::sync::mpsc;
 use tokio_postgres::Client;
 
-use super::another::{is_in_doubt, taken_away};
+use super::another::{KeptKeys, is_in_doubt, taken_away};
 use synapse_engine_context::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
@@ -37,6 +37,7 @@ const HELD_BYTES_MAX: usize = 16 << 20;
 /// that has the key now is another one: the asker would move its values with the key change, which does not carry them all.
 pub(super) async fn standing(
     shared: &Shared,
+    kept_keys: &KeptKeys,
     wanted: &StandingRows,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<(), Error> {
@@ -72,7 +73,7 @@ pub(super) async fn standing(
             for (row, texts) in &mut rows {
                 *texts = texts.take().or_else(|| displaced.remove(&row.key));
             }
-            send_standing(shared, &client, rows, &wanted.applied, parts).await?;
+            send_standing(shared, kept_keys, &client, rows, &wanted.applied, parts).await?;
             bytes = 0;
         }
     }
@@ -126,6 +127,7 @@ pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc
 
 async fn send_standing(
     shared: &Shared,
+    kept_keys: &KeptKeys,
     client: &Client,
     found: Vec<(RowId, Option<Texts>)>,
     position: &VersionVector,
@@ -134,7 +136,7 @@ async fn send_standing(
     let kernel = all_captured(shared, client).await?;
     let seen = &lock(&kernel).seen_at(position);
     let rows = Vec::from_iter(found.iter().filter(|(_, texts)| texts.is_some()).map(|(row, _)| *row));
-    let gone = taken_away(shared, &kernel, &rows, seen, Removal::KeyChange).await?;
+    let gone = kept_keys.moved(shared, &kernel, &rows, seen).await?;
     for (row, texts) in found {
         let texts = texts.filter(|_| !gone.contains(&row) && !lock(&kernel).is_ahead_among_rivals(row, seen));
         parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
