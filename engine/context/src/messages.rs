@@ -157,6 +157,8 @@ pub enum Request {
     CanGiveCopy,
     /// What only that node's server has, as [`Answer::Problems`].
     OnlyHere,
+    /// As [`Request::StandingRows`], with [`Answer::ManyRowTexts`]. A link carries only a few answers in a round trip.
+    ManyStandingRows(StandingRows),
 }
 
 /// Some columns of a row as a write has found them, if the node still has these values.
@@ -378,6 +380,8 @@ pub enum Answer {
     Roles(String),
     /// Their names, as SQL.
     Views(Vec<String>),
+    /// What [`Answer::RowTexts`] has, for each of the next keys.
+    ManyRowTexts(Vec<Option<Vec<Option<Vec<u8>>>>>),
 }
 
 /// One thing that a node's catalogue says.

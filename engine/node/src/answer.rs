@@ -99,7 +99,8 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,
         Request::SchemaChange(question) => Answer::SchemaChange(daemon.schema.answer(question).await?),
-        Request::StandingRows(wanted) => return texts::standing(shared, &daemon.kept_keys, &wanted, parts).await,
+        Request::StandingRows(wanted) => return texts::standing(daemon, &wanted, texts::Rows::One, parts).await,
+        Request::ManyStandingRows(wanted) => return texts::standing(daemon, &wanted, texts::Rows::Many, parts).await,
         Request::RowTexts {
             schema,
             table,

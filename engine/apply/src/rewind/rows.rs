@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use synapse_engine_context::error::{AskError, Error};
-use synapse_engine_context::messages::{Answer, Request, StandingRows};
+use synapse_engine_context::messages::{Answer, Request, StandingRows, UNKNOWN_REQUEST};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{NodeId, RowId, VersionVector};
-use synapse_engine_links::peer_rpc::{Asked, ask};
+use synapse_engine_links::peer_rpc::ask;
 use synapse_engine_plan::Batch;
 use synapse_engine_plan::undo::Touched;
 use synapse_engine_statements::{Transaction, Whole, writable};
@@ -79,43 +79,47 @@ async fn fetch(
             return Ok(Ok(()));
         }
         let (table, applied) = (shape(table, &writable(table)), applied.clone());
-        let received = match ask(
-            shared,
-            peer,
-            Request::StandingRows(StandingRows { table, keys, applied }),
-        )
-        .await
-        {
-            Ok(asked) => receive(transaction, touched, (asked, peer), rows).await?,
-            Err(error) => Err(error),
-        };
+        let wanted = StandingRows { table, keys, applied };
+        let request = Request::ManyStandingRows(wanted.clone());
+        let mut received = receive(transaction, touched, (shared, peer), request, &rows).await?;
+        // During an upgrade.
+        if matches!(&received, Err(AskError::Failed { why, .. }) if why.starts_with(UNKNOWN_REQUEST)) {
+            let request = Request::StandingRows(wanted);
+            received = receive(transaction, touched, (shared, peer), request, &rows).await?;
+        }
         if received.is_err() {
             return Ok(received);
         }
     }
 }
 
-/// Inserts the answer about these rows while it comes.
+/// Asks for these rows, and inserts them while they come.
 async fn receive(
     transaction: &mut Transaction<'_>,
     touched: &Touched,
-    (mut asked, peer): (Asked, NodeId),
-    rows: Vec<RowId>,
+    (shared, peer): (&Arc<Shared>, NodeId),
+    request: Request,
+    rows: &[RowId],
 ) -> Result<Result<(), AskError>, Failure> {
+    let mut asked = match ask(shared, peer, request).await {
+        Ok(asked) => asked,
+        Err(error) => return Ok(Err(error)),
+    };
     let (table, columns) = (&touched.table, writable(&touched.table));
-    let (mut due, mut found, mut bytes) = (rows.into_iter(), Vec::<(RowId, Whole)>::new(), 0);
+    let (mut due, mut found, mut bytes) = (rows.iter().copied(), Vec::<(RowId, Whole)>::new(), 0);
     loop {
-        let is_complete = match (asked.next().await, due.next()) {
-            (Ok(Some(Answer::RowTexts(None))), Some(_)) => false,
-            (Ok(Some(Answer::RowTexts(Some(texts)))), Some(id)) => {
-                bytes += size_of_val(&texts[..]) + texts.iter().flatten().map(Vec::len).sum::<usize>();
-                found.push((id, Whole::of(table.columns.len(), columns.iter().copied().zip(texts))));
-                false
-            }
-            (Ok(None), None) => true,
-            (Ok(_), _) => return Ok(Err(AskError::unexpected_answer(peer))),
-            (Err(error), _) => return Ok(Err(error)),
+        let (more, is_complete) = match asked.next().await {
+            Ok(Some(Answer::ManyRowTexts(more))) if more.len() <= due.len() => (more, false),
+            Ok(Some(Answer::RowTexts(one))) if due.len() > 0 => (vec![one], false),
+            Ok(None) if due.len() == 0 => (Vec::new(), true),
+            Ok(_) => return Ok(Err(AskError::unexpected_answer(peer))),
+            Err(error) => return Ok(Err(error)),
         };
+        for (texts, id) in more.into_iter().zip(due.by_ref()) {
+            let Some(texts) = texts else { continue };
+            bytes += size_of_val(&texts[..]) + texts.iter().flatten().map(Vec::len).sum::<usize>();
+            found.push((id, Whole::of(table.columns.len(), columns.iter().copied().zip(texts))));
+        }
         if is_complete || bytes > FETCHED_BYTES_MAX {
             let batch = touched.insert(found.iter().map(|(id, row)| (*id, row)));
             insert(transaction, touched, &batch).await?;

@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio_postgres::Client;
 
 use super::another::{KeptKeys, is_in_doubt, taken_away};
+use crate::daemon::Daemon;
 use synapse_engine_context::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
@@ -32,13 +33,22 @@ const CAPTURE_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_MS: u32 = 2_000;
 /// Rows are held in memory until the journal has been searched for them. It is searched once for so many bytes.
 const HELD_BYTES_MAX: usize = 16 << 20;
+/// An answer with many rows is sent when they take so many bytes.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// How many rows go into one answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    One,
+    Many,
+}
 
 /// Reads rows for a node that undoes void commits. A row that has changed its key since is reported as absent, because the row
 /// that has the key now is another one: the asker would move its values with the key change, which does not carry them all.
 pub(super) async fn standing(
-    shared: &Shared,
-    kept_keys: &KeptKeys,
+    Daemon { shared, kept_keys, .. }: &Daemon,
     wanted: &StandingRows,
+    in_answer: Rows,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<(), Error> {
     let (shape, before) = (&wanted.table, shared.state());
@@ -73,7 +83,8 @@ pub(super) async fn standing(
             for (row, texts) in &mut rows {
                 *texts = texts.take().or_else(|| displaced.remove(&row.key));
             }
-            send_standing(shared, kept_keys, &client, rows, &wanted.applied, parts).await?;
+            let rows = still_standing(shared, kept_keys, &client, rows, &wanted.applied).await?;
+            send(rows, in_answer, parts).await?;
             bytes = 0;
         }
     }
@@ -125,21 +136,40 @@ pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc
         .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))?
 }
 
-async fn send_standing(
+async fn still_standing(
     shared: &Shared,
     kept_keys: &KeptKeys,
     client: &Client,
     found: Vec<(RowId, Option<Texts>)>,
     position: &VersionVector,
-    parts: &mpsc::Sender<Answer>,
-) -> Result<(), Error> {
+) -> Result<Vec<Option<Texts>>, Error> {
     let kernel = all_captured(shared, client).await?;
     let seen = &lock(&kernel).seen_at(position);
     let rows = Vec::from_iter(found.iter().filter(|(_, texts)| texts.is_some()).map(|(row, _)| *row));
     let gone = kept_keys.moved(shared, &kernel, &rows, seen).await?;
+    let mut standing = Vec::with_capacity(found.len());
     for (row, texts) in found {
-        let texts = texts.filter(|_| !gone.contains(&row) && !lock(&kernel).is_ahead_among_rivals(row, seen));
-        parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
+        standing.push(texts.filter(|_| !gone.contains(&row) && !lock(&kernel).is_ahead_among_rivals(row, seen)));
+        tokio::task::consume_budget().await;
+    }
+    Ok(standing)
+}
+
+async fn send(rows: Vec<Option<Texts>>, in_answer: Rows, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+    let (count, mut many, mut bytes) = (rows.len(), Vec::new(), 0);
+    for (at, texts) in rows.into_iter().enumerate() {
+        let answer = if in_answer == Rows::One {
+            Answer::RowTexts(texts)
+        } else {
+            bytes += texts.iter().flatten().map(held_bytes).sum::<usize>();
+            many.push(texts);
+            if bytes < ANSWER_BYTES_MAX && at + 1 < count {
+                continue;
+            }
+            bytes = 0;
+            Answer::ManyRowTexts(std::mem::take(&mut many))
+        };
+        parts.send(answer).await.map_err(|_| Error::Stopping)?;
     }
     Ok(())
 }
