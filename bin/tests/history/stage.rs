@@ -190,19 +190,13 @@ fn programs(settings: &Settings, dir: &Path) -> Programs {
     }
 }
 
-/// Repeats an attempt until it succeeds. After [`PATIENCE`] it fails with the last reason. That time begins again
-/// with each step of a large undo.
+/// Repeats an attempt until it succeeds. After [`PATIENCE`] it fails with the last reason.
 pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> Result<T, String> {
-    let (mut deadline, mut reason) = (Instant::now() + PATIENCE, "no answer".to_owned());
+    let (deadline, mut reason) = (Instant::now() + PATIENCE, "no answer".to_owned());
     while let Ok(result) = tokio::time::timeout_at(deadline.into(), attempt()).await {
         match result {
             Ok(value) => return Ok(value),
-            Err(why) => {
-                if undone(&why) > undone(&reason) {
-                    deadline = Instant::now() + PATIENCE;
-                }
-                reason = why;
-            }
+            Err(why) => reason = why,
         }
         if Instant::now() >= deadline {
             break;
@@ -210,11 +204,6 @@ pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> Result<T, Str
         tokio::time::sleep(LOOK_EVERY).await;
     }
     Err(format!("after {PATIENCE:?}: {reason}"))
-}
-
-/// The percentage in a node's status.
-fn undone(status: &str) -> Option<u8> {
-    status.split_once("it has undone ")?.1.split_once(" %")?.0.parse().ok()
 }
 
 /// `synapsectl` with a node's configuration.
