@@ -114,6 +114,7 @@ async fn clients_of_one_connection_get_the_answers_of_their_own_connections() {
         cases!(
             new_code_counts_at_once(&cluster),
             plain_statements_go_alone(&cluster),
+            only_a_setting_that_tells_divides_the_pool(&cluster),
             a_setting_that_may_be_lost_gives_a_warning(&cluster),
             a_cached_sequence_gives_no_value_of_another_client(&cluster)
         );
@@ -137,6 +138,28 @@ async fn new_code_counts_at_once(cluster: &Cluster) {
     for (client, value) in [(&mut other, ""), (&mut one, "1")] {
         assert_eq!(client.value("SELECT current_setting('new.one', true)").await, value);
     }
+}
+
+async fn only_a_setting_that_tells_divides_the_pool(cluster: &Cluster) {
+    let process = async |statements: &str| {
+        let script = format!("Q BEGIN|{statements}|Q SELECT 'process', pg_backend_pid()|Q END");
+        let answer = cluster.client("n1").await.run(&script).await;
+        assert!(answer.ends_with("COMMIT ZI"), "{answer}");
+        answer.split_once("process").unwrap().1.to_owned()
+    };
+    let sets = "Q SET LOCAL app.mood = 1|Q SET LOCAL app.author = 1|Q SELECT set_config('app.place', '1', true)";
+    let first = process(sets).await;
+    assert_eq!(process(sets).await, first, "a new client that sets the same");
+    let without_mood = "Q SET LOCAL app.author = 1|Q SET LOCAL app.place = 1|Q TABLE mood";
+    assert_eq!(process(without_mood).await, first, "NULLIF cannot tell");
+    assert_ne!(process("Q TABLE mood").await, first);
+
+    cluster.client("n1").await.value("SET client.mine = 1").await;
+    let mut pinned = cluster.client("n1").await;
+    pinned.value("LISTEN news").await;
+    has(&pinned.query("SHOW client.mine").await, "E0A000");
+    let guarded = "SELECT NULLIF(current_setting('client.mine', true), '') IS NULL";
+    assert_eq!(pinned.value(guarded).await, "t");
 }
 
 async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {

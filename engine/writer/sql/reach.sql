@@ -2,7 +2,7 @@
 --   how:  call, read, write, implicit, login; for only some writes insert, update, store (both), delete or truncate;
 --         using and with_check for a read and a store by a policy
 --   kind: call, read or such a write of another name; source, immutable, typed or opaque for a function's text;
---         setting; unlogged; catalogue; writes; known for nothing
+--         setting; unguarded for one whose '' is not made NULL; unlogged; catalogue; writes; known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -179,6 +179,14 @@ leads (how, name, space, kind, what) AS (
     UNION ALL
     SELECT how, name, space, 'setting', m[1]
       FROM trees, regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
+    -- The same without the calls in NULLIF(current_setting(…, true), ''), and no bytes for a name that is computed.
+    UNION ALL
+    SELECT 'login', 'any setting', 0, 'unguarded', coalesce(m[1], '')
+      FROM (SELECT DISTINCT tree FROM trees
+             WHERE tree ~ ':funcid (2077|3294) ' AND NOT pg_is_other_temp_schema(space)) AS reading,
+           regexp_replace(tree, '\{NULLIFEXPR [^{]*\{FUNCEXPR :funcid 3294 [^{]*\{[^{}]*\} \{CONST [^}]*\[ 1 [^{]*'
+                                '\{CONST :consttype 25 [^}]*:constvalue 4 ', '', 'g') AS rest,
+           regexp_matches(rest, ':funcid (?:2077|3294) [^{]*\{(?:CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\])?', 'g') m
     UNION ALL SELECT how, name, space, 'call', proname FROM calls JOIN pg_proc p ON p.oid = function
     -- What lasts, and calls a temporary function, may do anything.
     UNION ALL SELECT how, name, space, 'source', 'execute' FROM calls JOIN own ON own.oid = function

@@ -8,7 +8,7 @@ use synapse_shard_sql::Tables;
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};
-use crate::{Code, Control, Effect, Leaves, Reach, SessionEffect, Suspicion, Unreplicated, Use};
+use crate::{Code, Control, CustomNames, Effect, Leaves, Reach, SessionEffect, Suspicion, Unreplicated, Use};
 
 /// Each node has its own values in these columns of a row.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
@@ -27,6 +27,9 @@ pub struct Catalog {
     /// `None` in a cluster of one cell.
     #[serde(deserialize_with = "if_sent")]
     pub tables: Option<Tables>,
+    /// The [`Code::reads`] of all code. `None` from a node of the last release.
+    #[serde(deserialize_with = "if_sent")]
+    pub(crate) reads: Option<CustomNames>,
 }
 
 /// Whether a catalogue still describes the server's code.
@@ -52,7 +55,8 @@ pub enum Function {
 
 impl Catalog {
     /// Takes what each name can run.
-    pub fn set_reach(&mut self, reach: Reach) {
+    pub fn set_reach(&mut self, mut reach: Reach) {
+        self.reads = Some(std::mem::take(&mut reach.reads));
         (self.suspects, self.reach) = (Suspects::of(&reach), Some(reach));
     }
 
@@ -84,6 +88,17 @@ impl Catalog {
             true => Control::SetsUnknown,
             false => Control::SetsByCode(Arc::clone(&reach.local_settings)),
         })
+    }
+
+    /// The custom settings that such code may set for its transaction. The relay asks the server for the others.
+    pub(crate) fn sets_locally(&self, leaves: Leaves) -> CustomNames {
+        match &self.reach {
+            Some(_) if leaves.has(Leaves::SETS_UNNAMED) => CustomNames::Any,
+            Some(reach) if leaves.has(Leaves::SETS_LOCALLY) => {
+                CustomNames::of(reach.local_settings.iter().map(String::as_str))
+            }
+            Some(_) | None => CustomNames::None,
+        }
     }
 
     /// What the relay has to do about such code.

@@ -11,7 +11,7 @@ use synapse_shard_sql::{Events, Token, TokenKind};
 use crate::body::Body;
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
 use crate::reach::{NAME_BYTES_MAX, key};
-use crate::{Leaves, Use};
+use crate::{CustomNames, Leaves, Use};
 
 /// How far behind `set` a text that is not parsed is read.
 const WINDOW_BYTES: usize = 300;
@@ -27,6 +27,8 @@ pub struct Code {
     pub settings: BTreeSet<String>,
     /// The custom settings that the code sets for its transaction.
     pub(crate) local_settings: BTreeSet<String>,
+    /// The custom settings that it reads in a way that tells `''` from a missing one.
+    pub reads: CustomNames,
     /// The settings that [`Leaves::MAY_RESET`] is about. `None` for one whose name is computed.
     pub(crate) resettable: BTreeSet<Option<String>>,
     /// What the grammar says that it names. Only footprints go by that.
@@ -98,6 +100,12 @@ impl Code {
     pub fn with(mut self, more: Leaves) -> Self {
         self.own |= more;
         self
+    }
+
+    /// These are its [`Code::reads`], whatever its source shows.
+    #[must_use]
+    pub fn reading(self, reads: CustomNames) -> Self {
+        Code { reads, ..self }
     }
 
     /// Only these writes of its relation run it.
@@ -197,6 +205,7 @@ impl Code {
                 _ if word.starts_with("pg_temp") => self.own |= Leaves::HOLDS,
                 _ => self.word(name, rest),
             }
+            self.reads.add(&names_read(&words[..at], name, rest));
             if changes_roles(&words[at..]) {
                 self.own |= Leaves::CHANGES_ROLES;
             }
@@ -271,6 +280,28 @@ fn for_transaction(verb: &str, rest: &[&str]) -> Leaves {
         found |= Leaves::RESETS;
     }
     found
+}
+
+/// What a word between these others adds to [`Code::reads`].
+fn names_read(before: &[&str], word: &str, rest: &[&str]) -> CustomNames {
+    match (word, rest) {
+        ("current_setting", _) if is_in_nullif(before, rest) => CustomNames::None,
+        ("current_setting", ["(", "'", setting, "'", next, ..]) if *next != "|" && !is_computed(setting) => {
+            CustomNames::of([*setting])
+        }
+        ("current_setting", ["(", ..]) => CustomNames::Any,
+        ("show", [setting, ..]) if !is_computed(setting) => CustomNames::of([*setting]),
+        _ => CustomNames::None,
+    }
+}
+
+/// Whether these words make a call `NULLIF(f(…, true), '')`. An empty literal is one quote here, or two in a quoted source.
+fn is_in_nullif(before: &[&str], rest: &[&str]) -> bool {
+    let end = rest.iter().take(200).position(|word| *word == ")").unwrap_or_default();
+    let (arguments, behind) = rest.split_at(end);
+    before.ends_with(&["nullif", "("])
+        && arguments.ends_with(&["true"])
+        && matches!(behind, [")", "'", ")", ..] | [")", "'", "'" | "text", ")", ..])
 }
 
 /// Whether these words may begin a statement about roles or the database.

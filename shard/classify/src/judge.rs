@@ -11,7 +11,8 @@ use crate::code::unreplicated;
 use crate::footprints::seed_of;
 use crate::leaves::INTERPRETING;
 use crate::{
-    Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Suspicion, Unreplicated, Use, Verdict, control,
+    Catalog, Code, Control, CustomNames, CustomSettings, Effect, Freshness, Leaves, SessionEffect, Suspicion,
+    Unreplicated, Use, Verdict, control,
 };
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -29,6 +30,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
         let verdict = Verdict {
             effect: Effect::Read,
             session_effects: Vec::new(),
+            customs: CustomSettings::default(),
             has_parameters: false,
             route: None,
             controls: Vec::new(),
@@ -43,6 +45,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             verdict,
             code: Leaves::NOTHING,
             seed: Seed::default(),
+            calls_current_setting: false,
             nodes_left: NODES_PER_BYTE_MAX * (text.len() + 1),
         };
         let mut resets = Vec::new();
@@ -65,6 +68,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             .extend(catalog.session_effects(judge.code));
         judge.verdict.session_effects.dedup();
         judge.controls(catalog.control(judge.code));
+        judge.customs(&tree, text);
         // Other statements of the string may write.
         judge
             .verdict
@@ -88,6 +92,10 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
     Verdict {
         effect: Effect::Unknown,
         session_effects,
+        customs: CustomSettings {
+            may_read: catalog.reads.clone().unwrap_or_default(),
+            ..CustomSettings::default()
+        },
         has_parameters: false,
         route: catalog.tables.as_ref().map(|_| Arc::new(Route::unparsed())),
         controls: Vec::new(),
@@ -116,6 +124,7 @@ pub(crate) struct Judge<'a> {
     pub(crate) code: Leaves,
     /// What the `DO` blocks so far do with the seed.
     seed: Seed,
+    pub(crate) calls_current_setting: bool,
     pub(crate) nodes_left: usize,
 }
 
@@ -136,6 +145,27 @@ impl Judge<'_> {
     pub(crate) fn controls(&mut self, control: Option<Control>) {
         let has_cells = self.catalog.tables.is_some();
         self.verdict.controls.extend(control.filter(|_| has_cells));
+    }
+
+    /// A text that only sets is not taken to read. So a client may set all of its settings before anything depends on them.
+    fn customs(&mut self, tree: &StmtList, text: &str) {
+        let customs = &mut self.verdict.customs;
+        customs.sets.add(&self.catalog.sets_locally(self.code));
+        if self.calls_current_setting {
+            customs.reads.add(&Code::scan(text).reads);
+        }
+        let runs_nothing = |node| matches!(node, Node::VariableSetStmt(_) | Node::TransactionStmt(_));
+        let only_sets = customs.sets != CustomNames::None
+            && matches!(self.verdict.effect, Effect::Local | Effect::Begin)
+            && !self.code.has(Leaves::READS_SESSION)
+            && !self.code.has(Leaves::USER_CODE);
+        if !only_sets && !tree.stmts().all(runs_nothing) {
+            customs.may_read = self.catalog.reads.clone().unwrap_or_default();
+        }
+        // A computed name is most often one of PostgreSQL's, and so no reason for a refusal.
+        if customs.reads == CustomNames::Any {
+            customs.may_read = std::mem::take(&mut customs.reads);
+        }
     }
 
     fn with_route(mut self, tree: &StmtList, sql: &str) -> Verdict {
@@ -198,12 +228,10 @@ impl Judge<'_> {
             }
             Node::VariableSetStmt(statement) => {
                 self.changes(statement.name());
+                self.verdict.customs.sets.add(&CustomNames::of(statement.name()));
                 self.leaves(set(statement), Effect::Local)
             }
-            Node::VariableShowStmt(statement) => {
-                self.reads_setting(statement.name().map(str::to_lowercase));
-                Effect::Local
-            }
+            Node::VariableShowStmt(statement) => self.shows(statement.name()),
             Node::LockStmt(statement) => {
                 self.verdict.takes_lock |= statement.mode >= SHARE_LOCK;
                 Effect::Local
@@ -254,6 +282,12 @@ impl Judge<'_> {
             }
             _ => self.utility(node),
         }
+    }
+
+    fn shows(&mut self, setting: Option<&str>) -> Effect {
+        self.reads_setting(setting.map(str::to_lowercase));
+        self.verdict.customs.reads.add(&CustomNames::of(setting));
+        Effect::Local
     }
 
     fn explain(&mut self, explain: &ExplainStmt) -> Effect {
@@ -364,6 +398,11 @@ impl Judge<'_> {
                 .iter()
                 .filter_map(|(how, name)| self.catalog.leaves(*how, name));
             self.code = named.fold(self.code | code.own | Leaves::UNKNOWN, |all, one| all | one);
+            let customs = &mut self.verdict.customs;
+            customs.reads.add(&code.reads);
+            customs
+                .sets
+                .add(&CustomNames::of(code.local_settings.iter().map(String::as_str)));
             let resets = code.resettable.into_iter().map(SessionEffect::MayReset);
             self.verdict.session_effects.extend(resets);
             self.verdict

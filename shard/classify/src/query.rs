@@ -12,7 +12,7 @@ use synapse_shard_sql::tree::{function_name, type_name};
 use crate::catalog::SYSTEM_COLUMNS;
 use crate::judge::Judge;
 use crate::lookup::Lookup;
-use crate::{Control, Effect, Function, Leaves, SessionEffect, Unreplicated, Use};
+use crate::{Control, CustomNames, Effect, Function, Leaves, SessionEffect, Unreplicated, Use};
 
 /// Volatile functions of PostgreSQL that change nothing.
 const HARMLESS: [&str; 7] = [
@@ -180,7 +180,7 @@ impl Judge<'_> {
             self.code |= Leaves::MOVES_SEQUENCE;
         }
         if name == "current_setting" {
-            self.verdict.literals_matter = true;
+            (self.verdict.literals_matter, self.calls_current_setting) = (true, true);
             self.reads_setting(setting(call));
         }
         if !is_advisory {
@@ -220,6 +220,8 @@ impl Judge<'_> {
         let argument = |at| argument(call, at);
         self.verdict.literals_matter = true;
         self.changes(name.as_deref());
+        let sets = name.as_deref().map_or(CustomNames::Any, |name| CustomNames::of([name]));
+        self.verdict.customs.sets.add(&sets);
         self.controls(Some(match argument(0) {
             Some(Node::ParamRef(parameter)) => {
                 usize::try_from(parameter.number - 1).map_or(Control::SetsUnknown, Control::SetsByParameter)

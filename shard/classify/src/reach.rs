@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Code, Leaves};
+use crate::{Code, CustomNames, Leaves};
 
 /// The server ignores the rest of a name.
 pub(crate) const NAME_BYTES_MAX: usize = 63;
@@ -37,6 +37,9 @@ pub struct Reach {
     pub(crate) resettable: BTreeSet<Option<String>>,
     /// Whether a sequence has `CACHE`. `DISCARD SEQUENCES` would throw its numbers away.
     pub has_cached_sequence: bool,
+    /// The [`Code::reads`] of all code. The catalogue sends them, behind all that the last release knows.
+    #[serde(skip)]
+    pub(crate) reads: CustomNames,
 }
 
 impl Reach {
@@ -63,8 +66,11 @@ impl Reach {
                 open.extend(users.map(|user| (*user, more)));
             }
         }
+        let mut reads = CustomNames::None;
+        all.iter().for_each(|(.., code)| reads.add(&code.reads));
         Reach {
             names,
+            reads,
             settings: Arc::new(all.iter().flat_map(|(.., code)| code.settings.clone()).collect()),
             local_settings: Arc::new(all.iter().flat_map(|(.., code)| code.local_settings.clone()).collect()),
             resettable: all.iter().flat_map(|(.., code)| code.resettable.clone()).collect(),

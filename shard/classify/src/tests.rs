@@ -6,7 +6,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::Effect::*;
-use crate::{Cache, Catalog, Code, Freshness, Function, Leaves, Lexing, Reach, SessionEffect, Use, Verdict};
+use crate::{
+    Cache, Catalog, Code, CustomNames, Freshness, Function, Leaves, Lexing, Reach, SessionEffect, Use, Verdict,
+};
 
 fn judge(text: &str, catalog: &Catalog) -> Verdict {
     crate::judge::judge(text, catalog, Freshness::Current)
@@ -433,5 +435,23 @@ proptest! {
             let (cached, parsed) = (cache.verdict(text.as_bytes(), Lexing::default()), judge(&text, &Catalog::default()));
             prop_assert!(parsed.effect == Unknown || *cached == parsed, "{text}");
         }
+    }
+}
+
+#[test]
+fn only_nullif_with_an_empty_text_hides_whether_a_setting_exists() {
+    let (named, any, none) = (CustomNames::of(["a.b"]), CustomNames::Any, CustomNames::None);
+    for (source, reads) in [
+        ("coalesce(current_setting('A.b', true), user)", &named),
+        ("nullif(current_setting('a.b'), '')", &named),
+        ("nullif(current_setting('a.b', true), 'none')", &named),
+        ("SHOW a.b", &named),
+        ("current_setting(name, true)", &any),
+        ("current_setting('a.' || name)", &any),
+        ("NULLIF(pg_catalog.current_setting('a.b'::text, true), ''::text)", &none),
+        ("EXECUTE 'SELECT nullif(current_setting(''a.b'', true), '''')'", &none),
+        ("current_setting('work_mem') || current_setting('synapse.port')", &none),
+    ] {
+        assert_eq!(&Code::scan(source).reads, reads, "{source}");
     }
 }

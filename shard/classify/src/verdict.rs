@@ -6,6 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use synapse_shard_sql::Route;
 
+use crate::CustomSettings;
+
 /// What a text does to data and to its transaction. The first four are ordered: each needs more care than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Effect {
@@ -188,6 +190,8 @@ pub struct Verdict {
     pub effect: Effect,
     /// What it does to its session, in order.
     pub session_effects: Vec<SessionEffect>,
+    /// The custom settings that it may set or read.
+    pub customs: CustomSettings,
     /// Whether it has `$1` or the like.
     pub has_parameters: bool,
     /// Which shards it needs. `None` in a cluster of one cell.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::{CellName, VersionVector};
 use synapse_shard_control::{Answer, NodeRequest};
-use synapse_shard_relay::{Pooling, Problem, Settings, cancelled};
+use synapse_shard_relay::{Pooling, Problem, Settings, cancelled, fit};
 use synapse_wal_retry::poll;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -48,7 +48,7 @@ impl Session {
 
     fn idle_server(&self, permit: &Permit, opening: &Settings, next: NextConnection) -> Option<Box<Server>> {
         match next {
-            NextConnection::Any => permit.take(opening, |server| self.relay.fits(&server.backend)),
+            NextConnection::Any => permit.take(opening, |server| fit(&self.relay, &server.backend)),
             NextConnection::New | NextConnection::Own => None,
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use synapse_shard_buffers::remove;
+use synapse_shard_classify::CustomNames;
 
 use crate::inspect::Inspection;
 use crate::kept::Kept;
@@ -43,6 +44,8 @@ pub struct Backend {
     pub(crate) baseline: Settings,
     /// What was set since it was opened.
     pub(crate) settings: Settings,
+    /// The custom settings that may exist on it. No statement cleans that.
+    pub(crate) customs: CustomNames,
     pub(crate) prepared: HashMap<Box<[u8]>, Prepared>,
     pub(crate) kept: Kept,
     /// The prepared statements that only occupy a name of a client.

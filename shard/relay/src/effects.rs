@@ -8,7 +8,8 @@ use crate::settings::ROLES;
 use crate::settle::Change;
 use crate::state::{AdvisoryLock, Outcome, QuorumWait};
 use crate::{
-    Binding, Sent, Settings, Stalled, commit, defaults, handover, inspect, kept, one_node, sequences, statements, vouch,
+    Binding, Sent, Settings, Stalled, commit, defaults, handover, inspect, kept, one_node, sequences, statements,
+    unset, vouch,
 };
 
 /// How the command tags of schema changes begin.
@@ -228,6 +229,7 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
 
 /// Sends what a statement needs before it runs.
 pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
+    unset::provide_for(binding, &verdict.customs)?;
     if verdict.session_effects.contains(&SessionEffect::Reindexes) {
         one_node::watch_roles(binding, true)?;
     } else if verdict.session_effects.contains(&SessionEffect::MarksIndex) {

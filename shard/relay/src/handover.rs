@@ -6,7 +6,7 @@ use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::settings::WITHOUT_WAITING;
 use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
-use crate::{Binding, Pooling, Problem, Settings, Step, begin, effects, inspect, settle};
+use crate::{Binding, Pooling, Problem, Settings, Step, begin, effects, inspect, settle, unset};
 
 const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
 /// With [`RESET`] this is `DISCARD ALL`, but for prepared statements, plans and sequences.
@@ -62,6 +62,7 @@ pub fn lend(binding: &mut Binding<'_>) -> Option<String> {
 
 /// The relay goes on with a connection on which others have sent queries. `wrote`: the transaction may have written there.
 pub fn resume(binding: &mut Binding<'_>, wrote: bool) {
+    unset::mark(binding);
     (binding.backend.has_unnamed, binding.relay.transaction.wrote) = (false, wrote);
     // A statement has the client's own name there, and the client may have given that name to another one meanwhile.
     if binding.relay.pooling == Pooling::Session {
@@ -71,6 +72,7 @@ pub fn resume(binding: &mut Binding<'_>, wrote: bool) {
 
 /// The transaction has ended on a connection whose state is not read back. Returns whether that can go back to its pool.
 pub fn release_unread(binding: &mut Binding<'_>) -> bool {
+    unset::mark(binding);
     // Nobody has asked what its code has left, so it is cleaned for this client too.
     if binding.backend.inspection.take().is_some() {
         binding.backend.last_client = u64::MAX;
@@ -93,6 +95,7 @@ fn take_over(binding: &mut Binding<'_>) -> bool {
         !binding.backend.is_busy() && !binding.backend.is_pinned(),
         "clean release"
     );
+    unset::mark(binding);
     let Binding { relay, backend } = binding;
     let fits = relay.fits(backend);
     (relay.step, backend.has_unnamed, backend.inspection) = (None, false, None);

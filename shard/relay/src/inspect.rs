@@ -12,7 +12,7 @@ use crate::settings::{NOT_KEPT, WITHOUT_WAITING, from_hex, hex, literal};
 use crate::settle::Change;
 use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
-use crate::{Binding, Sent, Stalled, effects, settle};
+use crate::{Binding, Sent, Stalled, effects, settle, unset};
 
 /// A session that would need more names keeps its connection instead.
 const NAMES_MAX: usize = 4096;
@@ -194,9 +194,10 @@ pub(crate) fn take_new_source(binding: &mut Binding<'_>, row: Response<'_>) {
 }
 
 pub(crate) fn take_setting(binding: &mut Binding<'_>, row: Response<'_>) {
-    let Binding { relay, backend } = binding;
     let [name, value] = decoded(row);
     let (name, kind) = (&*String::from_utf8_lossy(&name), row.values().nth(2).flatten());
+    unset::found(binding, name, matches!(kind, Some("set" | "privileged")));
+    let Binding { relay, backend } = binding;
     let (before, change) = (backend.settings.get(name), relay.transaction.changes.get_mut(name));
     match (kind, change) {
         _ if NOT_KEPT.contains(&name) => {}

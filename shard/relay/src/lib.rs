@@ -59,6 +59,7 @@ mod spliced;
 mod state;
 pub mod statements;
 mod types;
+mod unset;
 mod vouch;
 pub mod wire;
 
@@ -78,6 +79,7 @@ pub use requests::{Ensured, NO_ARGUMENTS, Tag};
 pub use settings::Settings;
 pub use spliced::Guard;
 pub use state::{Ended, Exchange, Flow, Phase, Status, Transaction};
+pub use unset::{Fit, fit};
 pub use vouch::Vouch;
 pub use wire::Problem;
 

@@ -15,6 +15,7 @@ use crate::sequences::LastValues;
 use crate::settings::Setters;
 use crate::state::{Ended, Exchange, Flow, Phase, Status, Transaction};
 use crate::types::Numbers;
+use crate::unset::Customs;
 use crate::wire::{FromClient, FromServer, HEADER, Request, header, text};
 use crate::{Backend, Problem, Settings};
 
@@ -57,6 +58,7 @@ pub struct Relay {
     pub(crate) settings: Settings,
     pub(crate) defaults: Defaults,
     pub(crate) unnamed: UnnamedSettings,
+    pub(crate) customs: Customs,
     pub(crate) setters: Setters,
     /// The `ParameterStatus` that it has been told.
     pub(crate) told: Settings,
@@ -140,6 +142,7 @@ impl Relay {
             id,
             pooling,
             settings: startup.clone(),
+            customs: Customs::at_start(&startup),
             startup,
             exchange,
             lasting_memory: memory.lasting(),
@@ -287,8 +290,7 @@ impl Relay {
     }
 
     /// Whether this connection needs no preparation for this client.
-    #[must_use]
-    pub fn fits(&self, backend: &Backend) -> bool {
+    pub(crate) fn fits(&self, backend: &Backend) -> bool {
         backend.settings == self.settings && (backend.taint == Taint::None || backend.last_client == self.id)
     }
 

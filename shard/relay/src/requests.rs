@@ -341,7 +341,7 @@ impl Binding<'_> {
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
         if let Some(verdict) = verdict
             .as_ref()
-            .filter(|it| !it.session_effects.is_empty() || it.commits_rows)
+            .filter(|it| !it.session_effects.is_empty() || it.commits_rows || !it.customs.is_empty())
         {
             effects::provide_for(self, verdict)?;
             let definition = self

@@ -36,6 +36,13 @@ CREATE FUNCTION last_id() RETURNS bigint LANGUAGE sql AS $$ SELECT currval('coun
 CREATE FUNCTION forget() RETURNS void LANGUAGE plpgsql AS $$ BEGIN RESET app.tenant; END $$;
 CREATE FUNCTION travel() RETURNS void LANGUAGE plpgsql AS $$ BEGIN SET LOCAL TIME ZONE 9; END $$;
 
+CREATE FUNCTION author() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN new.who := coalesce(current_setting('app.author', true), 'nobody'); RETURN new; END $$;
+CREATE TABLE signed (who text, place text DEFAULT coalesce(current_setting('app.place', true), 'nowhere'));
+CREATE TRIGGER author BEFORE INSERT ON signed FOR EACH ROW EXECUTE FUNCTION author();
+CREATE FUNCTION sign(who text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.author', who, true) $$;
+CREATE VIEW mood AS SELECT nullif(current_setting('app.mood', true), '') AS mood;
+
 CREATE SCHEMA a CREATE TABLE price (v int);
 CREATE SCHEMA b CREATE TABLE price (v numeric);
 CREATE TABLE price (v text);

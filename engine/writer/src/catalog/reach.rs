@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synapse_shard_classify::{Code, Leaves, Reach, Use};
+use synapse_shard_classify::{Code, CustomNames, Leaves, Reach, Use};
 use synapse_shard_sql::Events;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -94,11 +94,9 @@ pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
         ("typed", _) => Code::default().with(Leaves::BINDS_TYPES),
         ("source", Ok(source)) => Code::scan(source).without_false_state(source).with(Leaves::USER_CODE),
         ("opaque", Ok(source)) => Code::scan_other_language(source),
-        ("setting", Ok(numbers)) => {
-            let bytes = numbers.split(' ').filter_map(|number| number.parse::<i16>().ok());
-            let name = Vec::from_iter(bytes.map(|byte| byte.to_le_bytes()[0]));
-            Code::scan(&format!("SHOW {}", String::from_utf8_lossy(&name)))
-        }
+        ("setting", Ok(numbers)) => showing(numbers).reading(CustomNames::None),
+        ("unguarded", Ok("")) => Code::default().reading(CustomNames::Any),
+        ("unguarded", Ok(numbers)) => Code::default().reading(showing(numbers).reads),
         // A column's default has the triggers of its table.
         ("call", Ok(name @ ("nextval" | "setval"))) if way(how) != Use::Write => {
             Code::using(Use::Call, name).with(Leaves::MOVES_SEQUENCE)
@@ -106,4 +104,11 @@ pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
         (how, Ok(name)) => Code::using(way(how), name),
     };
     Ok((way(how), row.try_get("name")?, code.on(events(how).unwrap_or_default())))
+}
+
+/// Code that reads the setting whose name has these bytes.
+fn showing(numbers: &str) -> Code {
+    let bytes = numbers.split(' ').filter_map(|number| number.parse::<i16>().ok());
+    let name = Vec::from_iter(bytes.map(|byte| byte.to_le_bytes()[0]));
+    Code::scan(&format!("SHOW {}", String::from_utf8_lossy(&name)))
 }

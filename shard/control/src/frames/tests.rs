@@ -19,7 +19,10 @@ fn a_catalogue_of_the_released_version_is_read_and_its_form_still_comes_first() 
     // No functions, no relations, and `f`, which sets `a.b`.
     let released = b"\0\0\x01\x01f\x01\x03a.b\0\0";
     let catalog: synapse_shard_classify::Catalog = postcard::from_bytes(released).unwrap();
-    assert_eq!(postcard::to_vec(&catalog).unwrap(), [&released[..], &[0, 0]].concat());
+    assert_eq!(
+        postcard::to_vec(&catalog).unwrap(),
+        [&released[..], &[0, 0, 0]].concat()
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use synapse_shard_relay::Settings;
+use synapse_shard_relay::{Fit, Settings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -143,14 +143,14 @@ impl Permit {
         Arc::ptr_eq(self.permit.semaphore(), &self.pool.login)
     }
 
-    /// An idle connection that was opened with these parameters, if possible one that `fits`.
-    pub(crate) fn take(&self, startup: &Settings, fits: impl Fn(&Server) -> bool) -> Option<Box<Server>> {
+    /// Of the idle connections that were opened with these parameters, one with the best `fit`.
+    pub(crate) fn take(&self, startup: &Settings, fit: impl Fn(&Server) -> Fit) -> Option<Box<Server>> {
         let mut idle = self.pool.idle();
         while !self.is_for_login() {
-            let best = idle
-                .iter()
-                .rposition(|(_, server)| server.startup == *startup && fits(server));
-            let at = best.or_else(|| idle.iter().position(|(_, server)| server.startup == *startup))?;
+            let is = |server: &Server, wanted| server.startup == *startup && fit(server) == wanted;
+            let oldest = |wanted| idle.iter().position(|(_, server)| is(server, wanted));
+            let ready = idle.iter().rposition(|(_, server)| is(server, Fit::Ready));
+            let at = ready.or_else(|| oldest(Fit::Usable)).or_else(|| oldest(Fit::Spare))?;
             let (_, mut server) = idle.remove(at);
             if server.is_quiet() {
                 return Some(server);
