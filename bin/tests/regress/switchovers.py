@@ -50,7 +50,7 @@ LEFT_OUT = [
     "encoding",  # Its C function stores invalid UTF-8, which no peer takes.
 ]
 # The manual has these run on every node.
-BY_HAND = re.compile(r"(?i)(create|alter|drop) tablespace |set allow_in_place|(grant|revoke|comment) .*on tablespace ")
+BY_HAND = re.compile(r"(?i)(create|alter|drop) tablespace |set allow_in_place|comment on tablespace ")
 
 # What the cluster may refuse: a pattern of the message, and the reason. Any other error must be the plain server's too.
 REFUSALS = {
@@ -435,6 +435,8 @@ class Run:
         elif answer.error:
             self.tally.failing_on_both += 1
         elif is_by_hand:
+            # A new owner changes the grants, and the daemons write those too.
+            self.settle()
             for node in self.nodes:
                 if node is not self.writer:
                     node.session.execute(text)
