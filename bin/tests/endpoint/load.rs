@@ -100,3 +100,18 @@ async fn a_schema_change_after_a_large_load_waits_for_a_peer_that_makes_progress
     client.value(load).await;
     client.value("CREATE TABLE afterwards (id int)").await;
 }
+
+/// Such rows are changed one by one, and these are all in one batch.
+#[tokio::test]
+async fn a_schema_change_waits_for_a_peer_that_makes_progress_in_a_table_without_a_key() {
+    let cluster = start_with(&[Server::Own; 2], "failover-after = '1m', wait-timeout = '3m'").await;
+    let table =
+        "CREATE TABLE w (id int CHECK (CASE WHEN id < 0 AND current_setting('session_replication_role') = 'replica'
+                                                    THEN pg_sleep(0.1) IS NOT NULL END));
+        ALTER TABLE w OWNER TO app";
+    cluster.ddl(table).await;
+    let mut client = cluster.client("n1").await;
+    client.value("INSERT INTO w SELECT generate_series(1, 360)").await;
+    client.value("UPDATE w SET id = -id").await;
+    client.value("ALTER TABLE w ADD PRIMARY KEY (id)").await;
+}

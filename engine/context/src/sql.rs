@@ -26,6 +26,7 @@ pub fn options(application: &str, synchronous_commit: SynchronousCommit) -> Opti
         application_name: format!("synapsed {application}"),
         lock_timeout: LOCK_TIMEOUT,
         synchronous_commit,
+        written: std::sync::Arc::default(),
     }
 }
 

@@ -40,8 +40,9 @@ pub struct Stream {
     pub server_run: AtomicU64,
     /// The position of the last provisional commit that capture has read.
     pub provisional: AtomicU64,
-    /// How many batches of rows the applier has begun to write, committed or not. It shows progress within a large transaction.
-    pub written: AtomicU64,
+    /// How many batches of rows, and single rows without a key, the applier has begun to write, committed or not. It shows
+    /// progress within a large transaction.
+    pub written: Arc<AtomicU64>,
     /// The clock that measures pauses.
     pub clock: Clock,
     /// The ids and positions of the last provisional commits.
@@ -70,7 +71,7 @@ impl Stream {
             blocks_peer: AtomicBool::new(false),
             server_run: AtomicU64::new(0),
             provisional: AtomicU64::new(0),
-            written: AtomicU64::new(0),
+            written: Arc::default(),
             clock: Clock::start(),
             recent: Mutex::default(),
             kernel: RwLock::default(),

@@ -32,6 +32,7 @@ impl BarrierSession {
             // It takes no locks.
             lock_timeout: Duration::from_secs(1),
             synchronous_commit: SynchronousCommit::Local,
+            written: std::sync::Arc::default(),
         };
         let client = connect(config, tls, &options).await?;
         Ok(BarrierSession {

@@ -1,6 +1,7 @@
 //! Changes of tables without a key.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use postgres_types::Type;
 use synapse_engine_identity::ColumnId;
@@ -24,6 +25,7 @@ impl Transaction<'_> {
         executed: &mut Executed,
     ) -> Result<()> {
         self.written.add(table);
+        self.session.written.fetch_add(1, Ordering::Relaxed);
         let (sql, values) = match step {
             KeylessStep::Delete { old } => {
                 let columns = carried(old);

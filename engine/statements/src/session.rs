@@ -1,6 +1,7 @@
 //! A session that writes: connected, set up, and the owner of one origin.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use synapse_engine_identity::{Origin, advisory};
@@ -37,6 +38,8 @@ pub struct Options {
     pub lock_timeout: Duration,
     /// When commits return.
     pub synchronous_commit: SynchronousCommit,
+    /// Grows with each row that is changed in a table without a key. Each is a search, so one batch can take minutes.
+    pub written: Arc<AtomicU64>,
 }
 
 /// What the daemon tells an apply session about its conventions.
@@ -59,6 +62,7 @@ pub struct Session {
     pub(crate) origin: Origin,
     pub(crate) roident: Oid,
     pub(crate) progress: Lsn,
+    pub(crate) written: Arc<AtomicU64>,
     deadlock_timeout_set: bool,
     pub(crate) table_version: &'static str,
     /// Whether the session may call the function that does what only a table's owner may do.
@@ -94,6 +98,7 @@ impl Session {
             origin,
             roident,
             progress,
+            written: Arc::clone(&options.written),
             deadlock_timeout_set,
             table_version: ways.table_version,
             may_act: may_act.get(0),

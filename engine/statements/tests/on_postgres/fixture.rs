@@ -36,6 +36,7 @@ pub(crate) fn options() -> Options {
         application_name: "synapse".to_owned(),
         lock_timeout: Duration::from_secs(20),
         synchronous_commit: SynchronousCommit::Off,
+        written: Arc::default(),
     }
 }
 
