@@ -77,6 +77,7 @@ DIFFERENCES = {
     r"pg_temp_\d": "psql has put in the name of the cluster's schema",
     r"plain: (55000|42P10) cannot (update|delete from) table": "each table of a cluster has a replica identity",
     r"^SET plpgsql.extra_foo": "a pooled connection has loaded PL/pgSQL",
+    r"^PREPARE TRANSACTION 'twophase_search'": "a pooled connection may have its temporary schema already, and need not create it",
 }
 # Columns that two servers compute differently. The nodes must still agree on them, and the plain server on all the rest.
 UNSTEADY = {
@@ -432,6 +433,8 @@ class Run:
             fault = f"{text[:300]}\n      cluster: {answer} {answer.error.get('W', '')[:300]}\n      plain: {expected}"
             if not any(re.search(pattern, fault) for pattern in DIFFERENCES):
                 self.tally.fault(fault)
+            if not answer.error and text.startswith("PREPARE TRANSACTION "):
+                self.writer.session.execute(text.replace("PREPARE TRANSACTION", "ROLLBACK PREPARED"))
         elif answer.error:
             self.tally.failing_on_both += 1
         elif is_by_hand:
