@@ -154,10 +154,19 @@ async fn only_a_setting_that_tells_divides_the_pool(cluster: &Cluster) {
     assert_eq!(process(without_mood).await, first, "NULLIF cannot tell");
     assert_ne!(process("Q TABLE mood").await, first);
 
-    cluster.client("n1").await.value("SET client.mine = 1").await;
+    cluster
+        .client("n1")
+        .await
+        .value("SET client.mine = 1; DO $$BEGIN END$$; SET plpgsql.check_asserts = off")
+        .await;
     let mut pinned = cluster.client("n1").await;
     pinned.value("LISTEN news").await;
     has(&pinned.query("SHOW client.mine").await, "E0A000");
+    has(
+        &pinned.run("Q BEGIN|P SHOW client.mine|B|E|S|Q ROLLBACK").await,
+        "E0A000",
+    );
+    assert_eq!(pinned.value("SHOW plpgsql.check_asserts").await, "on");
     let guarded = "SELECT NULLIF(current_setting('client.mine', true), '') IS NULL";
     assert_eq!(pinned.value(guarded).await, "t");
 }

@@ -179,6 +179,8 @@ pub(crate) enum InternalQuery {
     WatchRoles,
     /// Tells the other nodes what a transaction has done to roles or sequences.
     Tell,
+    /// Fails if the next statement would read a setting that another client has left.
+    Unset,
     /// May give the client a warning.
     Warn,
     /// Opens a failed transaction in place of one that was lost.

@@ -229,7 +229,7 @@ pub(crate) fn note_changes(binding: &mut Binding<'_>) {
 
 /// Sends what a statement needs before it runs.
 pub fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
-    unset::provide_for(binding, &verdict.customs)?;
+    unset::provide_for(binding, verdict)?;
     if verdict.session_effects.contains(&SessionEffect::Reindexes) {
         one_node::watch_roles(binding, true)?;
     } else if verdict.session_effects.contains(&SessionEffect::MarksIndex) {

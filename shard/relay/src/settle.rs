@@ -8,6 +8,7 @@ use crate::commit::{self, Commit};
 use crate::one_node::RoleWatch;
 use crate::settings::{NOT_KEPT, ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
 use crate::state::{AdvisoryLock, Phase, QuorumWait, Status};
+use crate::unset::Check;
 use crate::wire::{Field, FromServer, Response};
 use crate::{Binding, Pooling, Problem, Settings, Step, defaults, effects, handover, inspect, one_node};
 
@@ -160,6 +161,9 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
         (FromServer::Error, InternalQuery::WatchRoles) => {
             binding.relay.transaction.roles = RoleWatch::Failed(Box::new(Problem::whole(message)))
         }
+        (FromServer::Error, InternalQuery::Unset) => {
+            binding.relay.customs.check = Check::Failed(Box::new(Problem::whole(message)))
+        }
         (FromServer::Error, InternalQuery::Tell) => one_node::not_told(binding, message),
         (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
             binding.relay.step = Some(Step::Lost(None))
@@ -173,6 +177,7 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
             | InternalQuery::Confirm
             | InternalQuery::WatchRoles
             | InternalQuery::Tell
+            | InternalQuery::Unset
             | InternalQuery::Warn,
         ) => {
             binding.backend.expected.pop_front();
@@ -208,6 +213,7 @@ fn after_internal_query(binding: &mut Binding<'_>, internal_query: InternalQuery
         | InternalQuery::Confirm
         | InternalQuery::WatchRoles
         | InternalQuery::Tell
+        | InternalQuery::Unset
         | InternalQuery::Warn
         | InternalQuery::Abort
         | InternalQuery::Leave => {}

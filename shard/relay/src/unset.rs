@@ -3,9 +3,12 @@
 //! No statement makes a server connection forget such a name. So a client whose transaction may read it gets a connection
 //! that has never had it. Code that reads it through `NULLIF(…, '')` cannot tell, and shares all connections.
 
-use synapse_shard_classify::{CustomNames, CustomSettings};
+use synapse_shard_classify::{CustomNames, Effect, Verdict};
 
-use crate::{Backend, Binding, Problem, Relay, Sent, Settings};
+use crate::backend::InternalQuery;
+use crate::settings::literal;
+use crate::state::Status;
+use crate::{Backend, Binding, Problem, Relay, Sent, Settings, Stalled};
 
 /// The custom settings of a session.
 #[derive(Debug, Default)]
@@ -14,6 +17,16 @@ pub(crate) struct Customs {
     set: CustomNames,
     /// Those that its transactions may have read.
     read: CustomNames,
+    pub(crate) check: Check,
+}
+
+/// Where the question stands whether the next statement would read a `''`.
+#[derive(Debug, Default)]
+pub(crate) enum Check {
+    #[default]
+    NotAsked,
+    Asked,
+    Failed(Box<Problem>),
 }
 
 /// How well an idle connection suits a client, from the best to the worst.
@@ -33,7 +46,7 @@ impl Customs {
     pub(crate) fn at_start(startup: &Settings) -> Self {
         Customs {
             set: CustomNames::of(startup.iter().map(|(name, _)| name)),
-            read: CustomNames::None,
+            ..Customs::default()
         }
     }
 }
@@ -41,7 +54,7 @@ impl Customs {
 /// How well this connection suits this client.
 #[must_use]
 pub fn fit(relay: &Relay, backend: &Backend) -> Fit {
-    let Customs { set, read } = &relay.customs;
+    let Customs { set, read, .. } = &relay.customs;
     if backend.customs.exceeds(set, read) {
         Fit::Unfit
     } else if set.exceeds(&backend.customs, read) {
@@ -68,11 +81,12 @@ pub(crate) fn found(binding: &mut Binding<'_>, name: &str, has_value: bool) {
 
 /// Runs the transaction again on a new connection, if the next statement could meet another client's setting on this one.
 /// Most often the transaction has done nothing yet, or only changed settings.
-pub(crate) fn provide_for(binding: &mut Binding<'_>, statement: &CustomSettings) -> Sent {
+pub(crate) fn provide_for(binding: &mut Binding<'_>, verdict: &Verdict) -> Sent {
+    let statement = &verdict.customs;
     if statement.is_empty() {
         return Ok(());
     }
-    let Customs { set, read } = &mut binding.relay.customs;
+    let Customs { set, read, .. } = &mut binding.relay.customs;
     set.add(&statement.sets);
     read.add(&statement.reads);
     read.add(&statement.may_read);
@@ -81,14 +95,40 @@ pub(crate) fn provide_for(binding: &mut Binding<'_>, statement: &CustomSettings)
     if (meets || may_meet) && binding.can_start_over() {
         binding.drain()?;
         return binding.start_over();
-    } else if meets {
-        let problem = Problem::new(
-            "0A000",
-            "this statement reads a setting that another client has left as ''",
-        )
-        .detail("The session has not set it, and cannot change its server connection now.")
-        .hint("Set it first, or read it as NULLIF(current_setting(name, true), '').");
-        return binding.refuse_statement(problem);
+    }
+    match &statement.reads {
+        CustomNames::These(names) if meets => refuse_empty(binding, names.iter(), verdict.effect),
+        CustomNames::None | CustomNames::These(_) | CustomNames::Any => Ok(()),
+    }
+}
+
+/// Only the server knows whether a setting has a default, from an extension or a file, which it has gone back to.
+fn refuse_empty<'a>(binding: &mut Binding<'_>, names: impl Iterator<Item = &'a String>, effect: Effect) -> Sent {
+    let (set, on_server) = (&binding.relay.customs.set, &binding.backend.customs);
+    let names = names.filter(|name| on_server.has(name) && !set.has(name));
+    let names = Vec::from_iter(names.map(|name| literal(name.as_bytes()))).join(", ");
+    let check = format!(
+        "DECLARE v_name pg_catalog.text; BEGIN FOREACH v_name IN ARRAY ARRAY[{names}] LOOP \
+         IF pg_catalog.current_setting(v_name, true) OPERATOR(pg_catalog.=) '' THEN \
+         RAISE feature_not_supported USING MESSAGE = pg_catalog.format('another client has left %s empty', v_name), \
+         DETAIL = 'This session has not set it, and cannot change its server connection now.', \
+         HINT = 'Set it first, or read it as NULLIF(current_setting(name, true), '''').'; END IF; END LOOP; END"
+    );
+    let check = format!("DO '{}'", check.replace('\'', "''"));
+    if binding.relay.exchange.must_come_first(effect) {
+        binding.drain()?;
+        return match std::mem::take(&mut binding.relay.customs.check) {
+            Check::NotAsked => {
+                binding.backend.internal_query(InternalQuery::Unset, &check);
+                binding.relay.customs.check = Check::Asked;
+                Err(Stalled)
+            }
+            Check::Asked => Ok(()),
+            Check::Failed(problem) => binding.refuse_statement(*problem),
+        };
+    }
+    if binding.relay.exchange.block != Status::Failed {
+        binding.run(&check);
     }
     Ok(())
 }
