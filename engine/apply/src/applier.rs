@@ -27,6 +27,7 @@ use synapse_engine_plan::{Path, Unsent};
 use synapse_engine_replication::Delivery;
 use synapse_engine_setup::{COMMITS, SCHEMA};
 use synapse_engine_statements::{BarrierSession, Session, our_roidents};
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::{Lsn, Oid};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,9 @@ pub use sessions::take_origins;
 const CHANGES_MAX: usize = 8_000;
 /// How often the applier looks again at what only time, or a change of the catalogue, can mend.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// So long it waits for the end of joining, once in the interval. Another session may hold that up.
+const JOIN_END_MAX: Duration = Duration::from_secs(5);
+const JOIN_END_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Applies what peers sent, one transaction at a time.
 pub struct Applier {
@@ -78,6 +82,8 @@ pub struct Applier {
     pub catalog: tokio_postgres::Client,
     /// When a re-check that cannot be done is tried again.
     rests: Option<Again>,
+    /// When it last began to wait for the end of joining.
+    let_join_end: Option<Instant>,
     /// Tables and columns that are missing here and that their origins have dropped.
     pub drops: Arc<Drops>,
     queues: BTreeMap<Origin, OriginQueue>,
@@ -118,6 +124,7 @@ impl Applier {
                 locks_first: false,
                 catalog,
                 rests: None,
+                let_join_end: None,
                 drops: Arc::default(),
                 queues: BTreeMap::new(),
                 stop,
@@ -205,6 +212,7 @@ impl Applier {
         let origins: Vec<Origin> = self.queues.keys().copied().collect();
         let mut worked = false;
         for origin in origins {
+            self.let_join_end().await;
             worked |= self.skip_if_asked(origin).await?;
             if self.gather(origin)? && !self.shared.schema.holds_rows_back() {
                 if self.queues[&origin].waiting.front().is_some_and(has_rows) {
@@ -214,6 +222,21 @@ impl Applier {
             }
         }
         Ok(worked)
+    }
+
+    /// The end of joining locks each table, and a large transaction that began first would hold it up for minutes.
+    async fn let_join_end(&mut self) {
+        let Some(copied) = self.shared.joining.copied() else {
+            return;
+        };
+        let has_waited = self.let_join_end.is_some_and(|at| at.elapsed() < JOIN_END_INTERVAL);
+        if has_waited || lock(&self.kernel).lacks(&copied.target).is_some() {
+            return;
+        }
+        self.let_join_end = Some(Instant::now());
+        self.shared.wake_applier();
+        let mut schedule = Schedule::every(Duration::from_millis(10)).within(JOIN_END_MAX);
+        while self.shared.joining.copied().is_some() && schedule.wait().await {}
     }
 
     /// Reads the catalogue if a schema change has outdated it. A run of changes without rows costs one reading.

@@ -33,7 +33,12 @@ pub fn finish_join(shared: Arc<Shared>, stop: CancellationToken) -> BoxFuture<'s
             if arrived && shared.server.phase() == Phase::Copying {
                 match joined(&shared).await {
                     Ok(()) => return,
-                    Err(error) => failures.add(&error),
+                    Err(error) => {
+                        failures.add(&error);
+                        shared
+                            .joining
+                            .change(|progress| progress.waits = Some(error.to_string()));
+                    }
                 }
             } else {
                 shared
