@@ -70,7 +70,7 @@ fn number(position: Lsn) -> i64 {
 impl Store {
     pub(crate) async fn open(node: &Arc<Node>) -> Result<Self, Error> {
         let session = sql::connect(&node.shared, "feed").await?;
-        let settings = format!("{}; SET jit = off; SET lock_timeout = '5s'", sql::WITHOUT_TRIGGERS);
+        let settings = format!("{}; SET lock_timeout = '5s'", sql::WITHOUT_TRIGGERS);
         session.batch_execute(&settings).await?;
         Ok(Store(session))
     }

@@ -26,6 +26,8 @@ pub const fn session_settings() -> &'static [(&'static str, &'static str)] {
         ("default_transaction_read_only", "off"),
         ("default_transaction_deferrable", "off"),
         ("client_min_messages", "warning"),
+        // It takes longer than any of our queries. A wrong estimate or a disabled plan type would start it.
+        ("jit", "off"),
         // What the daemon changes in the schema stays on its node.
         ("synapse.ddl", "ignore"),
     ]
@@ -33,8 +35,7 @@ pub const fn session_settings() -> &'static [(&'static str, &'static str)] {
 
 /// Settings of the sessions that write rows. Each of their statements joins a few thousand keys with an index, and a
 /// table's statistics must not change that plan. So the planner makes one generic plan and has no other kind of join to
-/// choose. The plan then stays right even if the table was empty when it was made. JIT is off, because the high cost of
-/// disabled plan types would start it.
+/// choose. The plan then stays right even if the table was empty when it was made.
 pub(crate) const WRITER: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     // BEGIN and the statements after it are sent together. If BEGIN fails, this setting keeps them from writing.
@@ -49,7 +50,6 @@ pub(crate) const WRITER: &[(&str, &str)] = &[
     // One row less to fetch outweighs the pages of a larger index.
     ("cpu_tuple_cost", "10"),
     ("max_parallel_workers_per_gather", "0"),
-    ("jit", "off"),
 ];
 
 /// Lets the session wait for a lock at most half as long as applications wait before they look for a deadlock. A

@@ -129,7 +129,6 @@ pub(crate) async fn types(local: &Local) -> Result<Types, Error> {
 /// The reading takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.
 async fn read(shared: &Arc<Shared>, has_cells: bool, left_out: Vec<LeftOut>) -> Result<Catalog, Error> {
     let (session, mut catalog) = (sql::connect(shared, "catalogue").await?, Catalog::default());
-    session.batch_execute("SET jit = off").await?;
     for row in session.query(FUNCTIONS, &[]).await? {
         let function = if row.try_get(1)? {
             Function::Stable
