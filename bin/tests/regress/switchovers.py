@@ -90,7 +90,7 @@ UNSTEADY = {
         "mvtest_mv_foo": "mv newdata newdata2 diff diff2", "random_tbl": "random", "regress_tblspace_test_tbl": "num1 num2",
         "fast_default.has_volatile": "col4", "fast_default.t2": "c e"},
     "OIDs": dict.fromkeys(["reindex_index_status", "reindex_temp_before", "schema_to_reindex.reindex_before", "schema_to_reindex.reindex_after"],
-                          "oid relfilenode reltoastrelid"),
+                          "oid relfilenode reltoastrelid") | {"fast_default.m": "id"},
     "the names of TOAST tables have OIDs": {"dropped_objects": "object_name object_identity address_names"},
     "a server's statistics": {"prevstats": "seq_scan seq_tup_read idx_scan idx_tup_fetch heap_blks idx_blks snap_ts"},
 }
