@@ -12,6 +12,7 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Clock, GIVE_UP, Host, quorum, witness};
 use synapse_engine_identity::NodeId;
 
+use crate::gates::Liveness;
 use crate::health::logins::NO_LOGINS;
 use crate::health::read_only::READ_ONLY;
 use crate::health::{self, FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
@@ -91,6 +92,16 @@ impl Writer {
     #[must_use]
     pub fn refusal_of_logins(&self) -> Option<String> {
         health::unable(&self.host.local).filter(|why| why.starts_with(NO_LOGINS))
+    }
+
+    /// Why its server takes no clients of endpoints, as of the last ping.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        let local = &self.host.local;
+        match &local.gates.general().server {
+            Liveness::Down(why) => local.has_endpoint().then(|| why.clone()),
+            Liveness::Up | Liveness::Asked(_) => None,
+        }
     }
 
     /// Asks all members.

@@ -337,6 +337,11 @@ pub(crate) fn not_ready(daemon: &Daemon) -> Vec<String> {
     reasons.extend(damage::unrepaired(shared));
     reasons.extend(daemon.membership.lacks().filter(|_| reasons.is_empty()));
     reasons.extend(daemon.schema.not_ready().filter(|_| reasons.is_empty()));
+    // The gate opens a ping after the node has become usable. Until then a switchover to it is refused.
+    if reasons.is_empty() && unusable(daemon).is_none() {
+        let why = daemon.writer.not_ready();
+        reasons.extend(why.map(|why| format!("its server takes no clients yet: {why}")));
+    }
     // Missing links do not say whether clients are served.
     let lacks_only_links = reasons.len() == usize::from(linked < expected);
     if lacks_only_links && !*daemon.membership.drained().borrow() {
