@@ -29,6 +29,7 @@ mod proofs;
 mod query;
 mod reach;
 mod released;
+mod statement;
 mod verdict;
 
 pub use cache::{Cache, Lexing, LongText, Statement};
