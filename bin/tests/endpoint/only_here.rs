@@ -373,7 +373,7 @@ async fn no_role_locks_a_row_that_row_security_hides() {
 }
 
 #[tokio::test]
-async fn no_unique_index_becomes_valid_on_the_writer_alone() {
+async fn no_reindex_makes_an_index_valid_on_the_writer_alone() {
     let cluster = start(&[Server::Own; 2], "").await;
     let mut client = cluster.client("n1").await;
     client.value("INSERT INTO t VALUES (1, 0), (2, 0)").await;
@@ -402,6 +402,15 @@ async fn no_unique_index_becomes_valid_on_the_writer_alone() {
         "E22012",
     );
     assert_eq!(client.query("CREATE INDEX ON p ((1 / v))").await, "E55000 ZI");
+    client.value("CREATE INDEX whole ON ONLY p ((1 / v))").await;
+    client.value("UPDATE p SET v = 1").await;
+    for statement in [
+        "REINDEX INDEX CONCURRENTLY p0_expr_idx",
+        "ALTER INDEX whole ATTACH PARTITION p0_expr_idx",
+    ] {
+        assert_eq!(client.query(statement).await, "E55000 ZI", "{statement}");
+    }
+    client.value("DROP INDEX CONCURRENTLY IF EXISTS p0_expr_idx").await;
 
     // What a cancelled REINDEX CONCURRENTLY leaves is the twin of a valid index.
     let mut reader = cluster.client("n1").await;

@@ -95,19 +95,19 @@ BEGIN
         AND NOT EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = indrelid);
 END $$;
 
--- REINDEX fires no event. It would make a unique index valid whose failed creation has not reached the peers.
+-- REINDEX fires no event. It would make an index valid whose failed creation has not reached the peers.
 CREATE OR REPLACE FUNCTION synapse.before_reindex() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    -- REINDEX CONCURRENTLY works on the twin of a valid index, which holds on the peers too.
+    -- REINDEX CONCURRENTLY works on the twin of a valid index, which the peers have too.
     PERFORM synapse.refuse_invalid(ARRAY(
                 SELECT indexrelid FROM pg_index i
-                 WHERE indisunique AND NOT indisvalid AND NOT EXISTS (
+                 WHERE NOT indisvalid AND NOT EXISTS (
                            SELECT FROM pg_index
-                            WHERE indisunique AND indisvalid
-                              AND (indrelid, indkey, indclass, indcollation)
-                                  = (i.indrelid, i.indkey, i.indclass, i.indcollation)
+                            WHERE indisvalid
+                              AND (indrelid, indisunique, indkey, indclass, indcollation)
+                                  = (i.indrelid, i.indisunique, i.indkey, i.indclass, i.indcollation)
                               AND concat(pg_get_expr(indexprs, indrelid), pg_get_expr(indpred, indrelid))
                                   = concat(pg_get_expr(i.indexprs, indrelid), pg_get_expr(i.indpred, indrelid)))));
 END $$;
