@@ -17,6 +17,7 @@ INSERT INTO false_alarms VALUES
     ('wait_for_peers', 'control reached end of function without RETURN', 'Its loop ends only by RETURN.'),
     ('role_statement', 'control reached end of function without RETURN', 'A CASE without ELSE raises an error.'),
     ('lock_shard', 'never read variable "v_locked"', 'Its initial value takes the lock.'),
+    ('commit_as_writer', 'never read variable "v_unused"', 'An assignment starts no executor, as PERFORM would.'),
     ('set_conflict_policy', 'name of parameter "table" is reserved keyword%', 'The name is released.');
 
 -- Our trigger functions serve any table, so they may name no column. One serves a view, and one a table of ours.

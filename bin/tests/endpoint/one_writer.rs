@@ -88,11 +88,24 @@ async fn a_commit_waits_for_the_quorum_on_each_port_unless_its_client_has_asked_
             .await;
         clients.push(client);
     }
-    cluster.until_value(writer, WAITING, "3").await;
+    let mut blocks = Vec::new();
+    for block in [
+        "Q BEGIN|Q SET CONSTRAINTS ALL IMMEDIATE|Q INSERT INTO t VALUES (6)|Q RESET synchronous_commit",
+        "Q BEGIN|Q INSERT INTO t VALUES (7)|Q RESET ALL",
+    ] {
+        let mut client = cluster.direct(writer).await;
+        has(&client.run(block).await, "RESET ZT");
+        client.send("Q COMMIT").await;
+        blocks.push(client);
+    }
+    cluster.until_value(writer, WAITING, "5").await;
     // By then the writer's own journal has had them for seconds, which must not be enough for `on`.
     cluster.until_problem(writer, "has waited for a quorum").await;
-    assert_eq!(cluster.number(writer, WAITING).await, 3);
+    assert_eq!(cluster.number(writer, WAITING).await, 5);
     cluster.resume_all().await;
+    for mut client in blocks {
+        assert_eq!(client.read("Z").await, "COMMIT ZI");
+    }
     for mut client in clients {
         assert_eq!(client.read("Z").await, "INSERT 0 1 ZI");
     }

@@ -1,5 +1,8 @@
 -- Only the writer writes, also on a server's own port (decision 54).
 -- engine/writer/src/own_port.rs is the daemon's side.
+--
+-- Each write of the own port runs this code, so it avoids two costs. PERFORM starts an executor, and an expression does
+-- not. A SET clause has the server walk all its settings, so inner functions keep their caller's search path.
 
 -- It has its row while the cluster has one writer.
 CREATE TABLE IF NOT EXISTS synapse.one_writer (
@@ -40,7 +43,7 @@ END $$;
 -- Fails unless this session may write the table, or change the schema if that is null. Returns whether its commit is
 -- one that no endpoint looks after: of the writer's own port, or of a statement that commits by itself.
 CREATE OR REPLACE FUNCTION synapse.require_writer(p_table oid) RETURNS boolean
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     -- The second is all that an endpoint of the last release says.
@@ -67,12 +70,10 @@ BEGIN
         END IF;
     END IF;
     LOOP
-        IF synapse.takes_writes() THEN
-            -- A switchover waits for this lock's holders, and has later ones wait for its outcome.
-            PERFORM pg_advisory_xact_lock_shared({lock own_write});
-            IF synapse.takes_writes() THEN
-                RETURN true;
-            END IF;
+        -- A switchover waits for this lock's holders, and has later ones wait for its outcome.
+        IF (CASE WHEN NOT synapse.takes_writes() THEN false
+                 WHEN pg_advisory_xact_lock_shared({lock own_write}) IS NOT NULL THEN synapse.takes_writes() END) THEN
+            RETURN synapse.note('commit_level', w.commit_level) IS NOT NULL;
         END IF;
         -- A new writer has its sequences a moment before it opens this port.
         EXIT WHEN NOT synapse.is_writer() OR clock_timestamp() > v_limit;
@@ -90,14 +91,19 @@ END $$;
 
 -- As at_commit(), which would test the condition of each of its triggers. This runs for each commit of the own port.
 CREATE OR REPLACE FUNCTION synapse.at_own_commit() RETURNS text
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
-    v_row tid;
+    v_note text := synapse.note('commit_as_writer', 'queuing');
+    v_row  tid;
 BEGIN
-    SET CONSTRAINTS synapse.commit_as_writer DEFERRED;
     INSERT INTO synapse.own_commits DEFAULT VALUES RETURNING ctid INTO v_row;
     DELETE FROM synapse.own_commits WHERE ctid = v_row;
+    -- After SET CONSTRAINTS ALL IMMEDIATE the trigger has fired at once, and has only cleared the note.
+    IF synapse.noted('commit_as_writer', '') <> v_note THEN
+        SET CONSTRAINTS synapse.commit_as_writer DEFERRED;
+        RETURN synapse.at_own_commit();
+    END IF;
     RETURN synapse.note('commit_as_writer', 'due');
 END $$;
 
@@ -162,14 +168,20 @@ CREATE OR REPLACE FUNCTION synapse.commit_as_writer() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_level   text := (SELECT commit_level FROM synapse.one_writer);
+    v_level   text := synapse.noted('commit_level', NULL);
     v_port    text := coalesce(current_setting('synapse.port', true), '');
     v_context text;
+    v_unused  text;
 BEGIN
-    IF v_port = 'writer' THEN
+    IF synapse.noted('commit_as_writer', '') = 'queuing' THEN
+        PERFORM synapse.note('commit_as_writer', NULL);
+        RETURN NULL;
+    ELSIF v_port = 'writer' THEN
         RETURN NULL;
     ELSIF v_port <> 'self-committing' AND NOT synapse.takes_writes() THEN
         PERFORM synapse.refuse_beside_writer('it is no longer the writer, so this transaction is rolled back');
+    ELSIF v_level IS NULL THEN
+        SELECT commit_level INTO v_level FROM synapse.one_writer;
     END IF;
     -- What the client has asked for counts, and what the server or the role has by default does not.
     IF v_level IS NOT NULL AND current_setting('synchronous_commit') NOT IN (v_level, 'remote_apply') THEN
@@ -185,14 +197,14 @@ BEGIN
                 HINT = format('Use an endpoint, or give these connections options=-csynchronous_commit=%s.', v_level);
         END IF;
     END IF;
-    PERFORM synapse.send_warnings();
+    v_unused := synapse.send_warnings();
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     -- SET CONSTRAINTS and PREPARE TRANSACTION fire it too, and what follows them may be impossible to undo. A text
     -- that only has such a word loses no more than that: its commit is late at a failover, and not void.
     IF concat(v_context, current_query()) ~* '\m(constraints|prepare)\M' THEN
         PERFORM synapse.note('commit_as_writer', NULL);
     ELSIF v_level IS NOT NULL AND synapse.noted('has_truncated', NULL) IS NULL THEN
-        PERFORM synapse.provisional(v_port = 'self-committing');
+        v_unused := synapse.provisional(v_port = 'self-committing');
     END IF;
     RETURN NULL;
 END $$;
