@@ -158,7 +158,10 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
         .value("CREATE PROCEDURE pay(int) LANGUAGE sql AS 'UPDATE t SET v = v + 100 WHERE id IN ($1, -$1)'")
         .await;
     client
-        .value("INSERT INTO t SELECT n, 0 FROM generate_series(-5, 5) n")
+        .value("CREATE VIEW ruled AS TABLE t; CREATE RULE r AS ON DELETE TO ruled DO INSTEAD (DELETE FROM t WHERE id = old.id; SELECT 1)")
+        .await;
+    client
+        .value("INSERT INTO t SELECT n, 0 FROM generate_series(-7, 7) n")
         .await;
     cluster.settle().await;
     cluster.hold(writer, a).await;
@@ -173,6 +176,11 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
         ),
         ("BEGIN; CALL pay(4)", "Q SELECT; COMMIT"),
         ("BEGIN; CALL pay(5)", "Q COMMIT AND CHAIN"),
+        (
+            "SELECT",
+            "Q UPDATE t SET v = 100 WHERE id IN (6, -6) RETURNING pg_current_wal_lsn()",
+        ),
+        ("SELECT", "Q DELETE FROM ruled WHERE id IN (7, -7)"),
     ] {
         let mut client = cluster.client(a).await;
         client.value(before).await;
@@ -180,7 +188,7 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
         in_doubt.push(client);
     }
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    cluster.until_value(writer, waiting, "5").await;
+    cluster.until_value(writer, waiting, "7").await;
     cluster.kill(writer, What::Engine).await;
     cluster.kill(writer, What::Postgres).await;
     for mut client in in_doubt {
@@ -190,11 +198,15 @@ async fn a_statement_that_commits_by_itself_is_void_too() {
     cluster.start_again(writer, What::Both).await;
     cluster.resume_all().await;
     cluster
-        .until_value(writer, "SELECT count(*) FROM synapse.voided", "5")
+        .until_value(writer, "SELECT count(*) FROM synapse.voided", "7")
         .await;
     for node in nodes {
         cluster
-            .until_value(node, "SELECT string_agg(v::text, '' ORDER BY id) FROM t", "00000011111")
+            .until_value(
+                node,
+                "SELECT string_agg(v::text, '' ORDER BY id) FROM t",
+                "000000001111111",
+            )
             .await;
     }
 }

@@ -60,7 +60,10 @@ impl Judge<'_> {
                 _ => self.nodes_left -= 1,
             }
             lookup.see(node);
-            effect = effect.max(self.node(node, &mut named));
+            let own = self.node(node, &mut named);
+            // Another part may have a greater effect, which hides this one.
+            self.verdict.commits_rows |= own == Effect::Write;
+            effect = effect.max(own);
             walk_manual::<()>(node, |child| {
                 open.push(child);
                 Recurse::no()
@@ -71,6 +74,7 @@ impl Judge<'_> {
         }
         self.relations(&named);
         self.may_use(Use::Implicit, "");
+        self.verdict.commits_rows |= self.code.has(Leaves::WRITES);
         effect.max(if self.code.has(Leaves::WRITES) {
             Effect::Write
         } else if self.code.is_stateful() {
