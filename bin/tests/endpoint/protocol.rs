@@ -123,11 +123,11 @@ async fn the_traps_of_other_poolers_are_avoided() {
     );
     assert!(cluster.metric("n1", "synapse_endpoint_parsed_total", "").await < 100.0);
     one.value("CREATE RULE r AS ON DELETE TO t DO INSTEAD SELECT 5").await;
-    cluster
-        .until("a rule's rows come", async || {
-            (one.value("DELETE FROM t").await == "5").then_some(())
-        })
+    assert_eq!(other.value("DELETE FROM t").await, "5");
+    one.value("CREATE TEMPORARY TABLE own (a int); CREATE RULE r AS ON DELETE TO own DO INSTEAD SELECT 6")
         .await;
+    assert_eq!(one.value("DELETE FROM own").await, "6");
+    one.value("DROP TABLE own").await;
     // pgdog 677
     let mut dump = tokio::process::Command::new(Server::Own.bin().join("pg_dump"));
     let dump = dump

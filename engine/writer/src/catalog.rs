@@ -13,7 +13,7 @@ use futures_util::future::{self, BoxFuture, FutureExt};
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_engine_setup::LeftOut;
-use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
+use synapse_shard_classify::{ANSWERING_RULE, Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
 use tokio_postgres::Client;
 
@@ -56,9 +56,12 @@ const READERS: &str = r"
            WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'";
 
 /// Relations with a rule that answers a write with rows. The server sends those only in the simple protocol, so the text has to go as it came.
-const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class
-    WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '
-      AND (relpersistence <> 't' OR NOT EXISTS (SELECT FROM pg_class o WHERE o.relname = c.relname AND o.relpersistence <> 't'))";
+fn answering() -> String {
+    format!(
+        "SELECT relname::text FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE {ANSWERING_RULE} \
+         AND (relpersistence <> 't' OR NOT EXISTS (SELECT FROM pg_class o WHERE o.relname = c.relname AND o.relpersistence <> 't'))"
+    )
+}
 
 /// One reading of the catalogue, for all endpoints, with a digest of what the server had just before. It outlasts a
 /// question that has timed out.
@@ -161,7 +164,7 @@ async fn read(shared: &Arc<Shared>, has_cells: bool, left_out: Vec<LeftOut>) -> 
         readers.push((row.try_get(0)?, code));
     }
     catalog.follow_local(&readers);
-    for row in session.query(ANSWERING, &[]).await? {
+    for row in session.query(&answering(), &[]).await? {
         catalog.relations.insert(row.try_get(0)?, Effect::Utility);
     }
     Ok(catalog)

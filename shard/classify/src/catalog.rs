@@ -32,6 +32,10 @@ pub struct Catalog {
     pub(crate) reads: Option<CustomNames>,
 }
 
+/// The condition that the row `r` of `pg_rewrite` answers a write with rows. No setting changes its meaning.
+pub const ANSWERING_RULE: &str = "r.oid OPERATOR(pg_catalog.>=) '16384' AND r.ev_type OPERATOR(pg_catalog.<>) '1' \
+    AND r.ev_action::pg_catalog.text OPERATOR(pg_catalog.~) '(^[(]|[}] )[{]QUERY :commandType 1 '";
+
 /// Whether a catalogue still describes the server's code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Freshness {

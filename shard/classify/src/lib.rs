@@ -33,7 +33,7 @@ mod statement;
 mod verdict;
 
 pub use cache::{Cache, Lexing, LongText, Statement};
-pub use catalog::{Catalog, Freshness, Function};
+pub use catalog::{ANSWERING_RULE, Catalog, Freshness, Function};
 pub use code::Code;
 pub use custom::{CustomNames, CustomSettings};
 pub use fold::literals;

@@ -181,6 +181,8 @@ pub(crate) enum InternalQuery {
     Tell,
     /// Fails if the next statement would read a setting that another client has left.
     Unset,
+    /// Looks for a rule that answers a write with rows.
+    Rules,
     /// May give the client a warning.
     Warn,
     /// Opens a failed transaction in place of one that was lost.

@@ -51,6 +51,7 @@ mod output;
 mod own;
 mod relay;
 mod requests;
+mod rules;
 pub mod script;
 pub mod sequences;
 pub mod settings;

@@ -12,8 +12,8 @@ use crate::statements::ServerName;
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
 use crate::{
-    Binding, Driver, Problem, Sent, Stalled, Step, begin, commit, defaults, effects, inspect, one_node, sequences,
-    statements, types,
+    Binding, Driver, Problem, Sent, Stalled, Step, begin, commit, defaults, effects, inspect, one_node, rules,
+    sequences, statements, types,
 };
 
 /// No more messages are taken while the server has not taken this many bytes.
@@ -192,7 +192,9 @@ impl Binding<'_> {
             }
             (FromClient::Query, _) => {
                 self.begin_query()?;
-                self.query(first, &cache.verdict(first, self.relay.lexing), |_| None)?;
+                let verdict = cache.verdict(first, self.relay.lexing);
+                let verdict = rules::verdict_of_query(self, verdict)?;
+                self.query(first, &verdict, |_| None)?;
             }
             (FromClient::Parse, _) => statements::parse(self, first, rest, cache),
             (FromClient::Bind, _) => {

@@ -6,6 +6,7 @@
 use crate::backend::{InternalQuery, Pin};
 use crate::commit::{self, Commit};
 use crate::one_node::RoleWatch;
+use crate::rules::AnsweringRules;
 use crate::settings::{NOT_KEPT, ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
 use crate::state::{AdvisoryLock, Phase, QuorumWait, Status};
 use crate::unset::Check;
@@ -164,6 +165,9 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
         (FromServer::Error, InternalQuery::Unset) => {
             binding.relay.customs.check = Check::Failed(Box::new(Problem::whole(message)))
         }
+        (FromServer::DataRow | FromServer::Error, InternalQuery::Rules) => {
+            binding.relay.transaction.rules = AnsweringRules::Possible
+        }
         (FromServer::Error, InternalQuery::Tell) => one_node::not_told(binding, message),
         (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
             binding.relay.step = Some(Step::Lost(None))
@@ -178,6 +182,7 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
             | InternalQuery::WatchRoles
             | InternalQuery::Tell
             | InternalQuery::Unset
+            | InternalQuery::Rules
             | InternalQuery::Warn,
         ) => {
             binding.backend.expected.pop_front();
@@ -214,6 +219,7 @@ fn after_internal_query(binding: &mut Binding<'_>, internal_query: InternalQuery
         | InternalQuery::WatchRoles
         | InternalQuery::Tell
         | InternalQuery::Unset
+        | InternalQuery::Rules
         | InternalQuery::Warn
         | InternalQuery::Abort
         | InternalQuery::Leave => {}

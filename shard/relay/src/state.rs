@@ -11,6 +11,7 @@ use crate::begin::Deferred;
 use crate::commit::Commit;
 use crate::names::Shape;
 use crate::one_node::RoleWatch;
+use crate::rules::AnsweringRules;
 use crate::settle::Change;
 use crate::spliced::Spliced;
 use crate::types::Rows;
@@ -71,6 +72,7 @@ pub struct Transaction {
     /// Whether another of its connections has state that cannot move.
     pub is_bound_elsewhere: bool,
     pub(crate) roles: RoleWatch,
+    pub(crate) rules: AnsweringRules,
     pub(crate) advisory_lock: AdvisoryLock,
     /// Whether it may have moved a sequence otherwise than by a column's default.
     pub(crate) moves_sequences: bool,
