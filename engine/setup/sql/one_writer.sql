@@ -201,7 +201,9 @@ BEGIN
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     -- SET CONSTRAINTS and PREPARE TRANSACTION fire it too, and what follows them may be impossible to undo. A text
     -- that only has such a word loses no more than that: its commit is late at a failover, and not void.
-    IF concat(v_context, current_query()) ~* '\m(constraints|prepare)\M' THEN
+    v_context := lower(concat(v_context, current_query()) COLLATE "C");
+    IF (strpos(v_context, 'constraints') > 0 OR strpos(v_context, 'prepare') > 0)
+       AND v_context ~ '\m(constraints|prepare)\M' THEN
         PERFORM synapse.note('commit_as_writer', NULL);
     ELSIF v_level IS NOT NULL AND synapse.noted('has_truncated', NULL) IS NULL THEN
         v_unused := synapse.provisional(v_port = 'self-committing');
