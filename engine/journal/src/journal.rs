@@ -131,12 +131,21 @@ impl Journal {
     /// # Errors
     /// [`Error::Io`].
     pub fn remove(&self, origin: Origin) -> Result<()> {
-        if self.logs().remove(&origin).is_none() {
-            return Ok(());
+        // Another task may create the log again at once. And a crash must not leave a part of it.
+        let (path, aside) = (
+            self.dir.join(name(origin)),
+            self.dir.join(SPOOL_NAME).join(name(origin)),
+        );
+        {
+            let mut logs = self.logs();
+            if !logs.contains_key(&origin) {
+                return Ok(());
+            }
+            std::fs::rename(&path, &aside).map_err(Error::io("remove", &path))?;
+            logs.remove(&origin);
         }
-        let path = self.dir.join(name(origin));
-        std::fs::remove_dir_all(&path).map_err(Error::io("remove", &path))?;
-        sync_dir(&self.dir)
+        sync_dir(&self.dir)?;
+        std::fs::remove_dir_all(&aside).map_err(Error::io("remove", &aside))
     }
 
     /// Size of all logs on disk, in bytes. The spool is not counted, because it is removed when its transactions end.

@@ -41,6 +41,23 @@ fn logs_are_found_again_and_the_spool_is_emptied() {
 }
 
 #[test]
+fn a_log_that_is_asked_for_during_its_removal_is_a_new_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let journal = Journal::open(dir.path(), OPTIONS).unwrap();
+    for _ in 0..100 {
+        journal.log(origin("n1")).unwrap().append(&encoded(&[1])).unwrap();
+        std::thread::scope(|scope| {
+            let removal = scope.spawn(|| journal.remove(origin("n1")).unwrap());
+            while !removal.is_finished() {
+                journal.log(origin("n1")).unwrap();
+            }
+        });
+        assert_eq!(journal.log(origin("n1")).unwrap().end(), Lsn::ZERO);
+        assert!(dir.path().join("n1-7").exists());
+    }
+}
+
+#[test]
 fn over_the_limit_there_is_no_room_until_something_is_pruned() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options {
