@@ -117,8 +117,10 @@ async fn any_unseen(
 ) -> Result<bool, Error> {
     let applied = applied(shared, kernel);
     for (origin, up_to) in applied.iter().filter(|(origin, up_to)| *up_to > seen.get(*origin)) {
-        // What is pruned, the peer has applied.
-        let log = shared.logs.journal.log(origin)?;
+        // What is pruned, the peer has applied. So it has all of a past member, whose log is gone.
+        let Some(log) = shared.logs.journal.existing(origin) else {
+            continue;
+        };
         let after = seen.get(origin).max(log.begin());
         let mut reader = log.read_after(after)?;
         while let Some(block) = damage::next_block(shared, &mut reader).await? {
