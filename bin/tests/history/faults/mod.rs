@@ -181,6 +181,8 @@ impl Faults<'_> {
         }
         let frozen = processes::freeze(&running);
         for node in nodes {
+            // A starved daemon may be let run again before it is killed, and then rightly ends without its disk.
+            self.supervisor.excuse(&self.stage.cluster, node);
             disks::lose_power(&self.stage.cluster, node);
             let signals = [Signal::KILL; 2];
             self.supervisor.end(&self.stage.cluster, node, What::Both, signals);

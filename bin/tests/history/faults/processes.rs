@@ -115,11 +115,18 @@ impl Supervisor {
     pub(super) fn end(&mut self, cluster: &Cluster, node: &str, what: What, signals: [Signal; 2]) {
         let daemon = Process::daemon(cluster, node).filter(|_| what != What::Postgres);
         let postmaster = Process::postmaster(cluster, node).filter(|_| what != What::Engine);
-        if daemon.is_some() {
-            self.trusted.remove(node);
+        if what != What::Postgres {
+            self.excuse(cluster, node);
         }
         for (process, signal) in [daemon, postmaster].into_iter().zip(signals) {
             self.ending.extend(process.inspect(|process| process.signal(signal)));
+        }
+    }
+
+    /// This node's daemon may end, unless it has already.
+    pub(super) fn excuse(&mut self, cluster: &Cluster, node: &str) {
+        if Process::daemon(cluster, node).is_some() {
+            self.trusted.remove(node);
         }
     }
 
