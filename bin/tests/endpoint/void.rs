@@ -123,6 +123,44 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     assert_eq!(cluster.value(writer, facts).await.unwrap(), wanted);
 }
 
+/// A conflict would cost the table's feeds.
+#[tokio::test]
+async fn a_row_that_is_fetched_ahead_makes_no_conflict() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    cluster.ddl(SCHEMA).await;
+    cluster.sql("n1", ROWS).await;
+    let nodes @ [writer, a, _] = &cluster.by_role().await;
+    // It is not retried, so nothing writes its row again before the clash.
+    let void = "UPDATE users SET mail = 'void' WHERE id = 1 RETURNING pg_current_wal_lsn()";
+    has(&lose(&mut cluster, nodes, &[void]).await[0].read("Z").await, "E08007");
+    let mut client = cluster.client(a).await;
+    for later in [
+        "UPDATE users SET mail = 'passed' WHERE id = 2",
+        // It is too large to share a batch.
+        IN_DOUBT[9],
+        "UPDATE users SET mail = 'm2' WHERE id = 2",
+        "UPDATE users SET mail = 'passed' WHERE id = 1",
+    ] {
+        client.value(later).await;
+    }
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster.until_ready().await;
+    cluster.equal(&["users"]).await;
+    let has_displaced = "SELECT pg_relation_size('synapse.displaced') > 0";
+    assert_eq!(cluster.value(writer, has_displaced).await.unwrap(), "t");
+    for table in ["displaced", "conflict_log"] {
+        let count = format!("SELECT count(*) FROM synapse.{table}");
+        assert_eq!(cluster.number(writer, &count).await, 0, "{table}");
+    }
+    assert_eq!(cluster.status(writer).await["conflicts"]["total"], 0);
+    let state = cluster.data_dir(writer).join("node.json");
+    let is_passed = async || (!std::fs::read_to_string(&state).unwrap().contains("fetched_up_to")).then_some(());
+    cluster
+        .until("the node has forgotten the peer's position", is_passed)
+        .await;
+}
+
 /// Taken for a read, it would run again on the next writer, and its first commit would arrive late.
 #[tokio::test]
 async fn a_write_behind_a_stable_function_happens_once() {

@@ -175,6 +175,7 @@ impl Applier {
                 if looked.elapsed() >= POLL_INTERVAL {
                     self.look_again().await?;
                     self.drop_past().await?;
+                    self.pass_fetched()?;
                     looked = Instant::now();
                 }
                 if self.turn().await? {

@@ -80,6 +80,15 @@ impl Applier {
         Ok(rewound)
     }
 
+    /// Notes that no row is ahead of this node any more.
+    pub(crate) fn pass_fetched(&self) -> Result<(), Error> {
+        let fetched = self.shared.state().fetched_up_to.clone();
+        if fetched.is_some_and(|position| lock(&self.kernel).has_applied(&position)) {
+            self.shared.change_state(|state| state.fetched_up_to = None)?;
+        }
+        Ok(())
+    }
+
     async fn close_term(&self, epoch: u64) -> Result<(), Error> {
         self.until_committed().await?;
         parts::roll_back_all(&self.shared, &self.catalog).await?;

@@ -48,6 +48,9 @@ pub struct State {
     /// The void commits that the journal may still hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voided: Vec<Voided>,
+    /// The writes that rows may already have which an undo has fetched from a peer. `None` once they are applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetched_up_to: Option<VersionVector>,
     /// Whether the cluster has change feeds. The journal has to know that before the metadata log is open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_feeds: bool,
@@ -180,6 +183,7 @@ impl State {
             join: Join::new(),
             term: None,
             voided: Vec::new(),
+            fetched_up_to: None,
             has_feeds: false,
         };
         state.save(dir).map_err(Error::file("write node.json in", dir))?;

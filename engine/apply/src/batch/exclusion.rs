@@ -19,6 +19,7 @@ use super::locked_rows::{ExtraRows, LockedRows, by_table, intended, kept, key_of
 use super::log::Log;
 use super::removed_references::Displacement;
 use crate::applier::Applier;
+use crate::feed::Next;
 use crate::orphans::stamp_json;
 
 impl Applier {
@@ -63,7 +64,7 @@ impl Applier {
             };
             let found = log.found();
             let displaced = self.displacements(&table, &outcome, &stands);
-            let losers = self.log_losers(&table, &outcome, log);
+            let losers = self.log_losers(&table, &outcome, round.txns, log);
             log.write(transaction, &self.applying, round.batch, &losers).await?;
             if !transaction
                 .write_exclusions(&table, &outcome, &round.batch.rows)
@@ -85,8 +86,8 @@ impl Applier {
     }
 
     /// Notes the conflicts of newly displaced rows. Returns these rows, sorted.
-    fn log_losers(&self, table: &Table, outcome: &ExclusionOutcome<Whole>, log: &mut Log) -> Vec<RowId> {
-        let mut losers = Vec::new();
+    fn log_losers(&self, table: &Table, outcome: &ExclusionOutcome<Whole>, txns: &[Next], log: &mut Log) -> Vec<RowId> {
+        let (mut losers, state) = (Vec::new(), self.shared.state());
         let mut kernel = lock(&self.kernel);
         for loser in &outcome.displaced {
             let (Some((incoming, kind)), Some(blocker)) = (loser.clash, loser.blockers.first()) else {
@@ -107,6 +108,15 @@ impl Applier {
                 true => (lost, won, Outcome::Local),
                 false => (won, lost, Outcome::Remote),
             };
+            // The two rows have met on no other node: an undo has fetched one with a later value.
+            if state.fetched_up_to.as_ref().is_some_and(|fetched| fetched.covers(txn))
+                && txns
+                    .iter()
+                    .map(Next::stamp)
+                    .any(|stamp| stamp.txn == txn && stamp.saw(by))
+            {
+                continue;
+            }
             let met = Met {
                 row_state: RowState::Live,
                 by,

@@ -7,9 +7,9 @@ use synapse_engine_context::error::{AskError, Error};
 use synapse_engine_context::messages::{Answer, Request, StandingRows, UNKNOWN_REQUEST};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{NodeId, RowId, VersionVector};
-use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_plan::Batch;
+use synapse_engine_links::peer_rpc::{ask, ask_one};
 use synapse_engine_plan::undo::Touched;
+use synapse_engine_plan::{Batch, Constrained};
 use synapse_engine_statements::{Transaction, Whole, writable};
 
 use crate::batch::Failure;
@@ -48,13 +48,35 @@ pub(super) async fn restore(
     for peer in shared.nodes().into_iter().filter(|node| *node != shared.me.node) {
         insert(transaction, touched, &touched.restore()).await?;
         // A peer vouches for its rows only by ending without an error.
-        let Err(error) = fetch(transaction, touched, (shared, peer), applied).await? else {
+        let mut fetched = fetch(transaction, touched, (shared, peer), applied).await?;
+        if fetched.is_ok() && touched.table.constrained != Constrained::No && touched.unknown().next().is_some() {
+            fetched = note_position(shared, peer).await?;
+        }
+        let Err(error) = fetched else {
             return Ok(());
         };
         why.push(error.to_string());
         transaction.execute(&touched.clear(), &HashMap::new()).await?;
     }
     Err(Error::TryAgain(format!("no node gives their rows: {}", why.join("; "))).into())
+}
+
+/// The peer's rows may have unique values that other rows get before them. Up to its position, that is no conflict. The
+/// inner error is the peer's.
+async fn note_position(shared: &Arc<Shared>, peer: NodeId) -> Result<Result<(), AskError>, Error> {
+    let applied = Request::Applied {
+        wanted: VersionVector::new(),
+        patience_ms: 0,
+    };
+    let position = match tokio::try_join!(ask_one(shared, peer, applied), ask_one(shared, peer, Request::Position)) {
+        Ok((Answer::Applied { applied, .. }, Answer::Position { origin, lsn })) => {
+            applied.iter().chain([(origin, lsn)]).collect()
+        }
+        Ok(_) => return Ok(Err(AskError::unexpected_answer(peer))),
+        Err(error) => return Ok(Err(error)),
+    };
+    shared.change_state(|state| state.fetched_up_to.get_or_insert_default().join(&position))?;
+    Ok(Ok(()))
 }
 
 /// The inner error is the peer's.
