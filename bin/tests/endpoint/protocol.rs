@@ -122,12 +122,19 @@ async fn the_traps_of_other_poolers_are_avoided() {
         "t"
     );
     assert!(cluster.metric("n1", "synapse_endpoint_parsed_total", "").await < 100.0);
-    one.value("CREATE RULE r AS ON DELETE TO t DO INSTEAD SELECT 5").await;
+    one.value("CREATE TABLE twin (a int); CREATE RULE r AS ON DELETE TO t DO INSTEAD SELECT 5")
+        .await;
     assert_eq!(other.value("DELETE FROM t").await, "5");
     one.value("CREATE TEMPORARY TABLE own (a int); CREATE RULE r AS ON DELETE TO own DO INSTEAD SELECT 6")
         .await;
     assert_eq!(one.value("DELETE FROM own").await, "6");
-    one.value("DROP TABLE own").await;
+    one.value(
+        "CREATE TEMPORARY TABLE twin (a int); DO 'BEGIN CREATE RULE r AS ON DELETE TO twin DO INSTEAD SELECT 7; END'",
+    )
+    .await;
+    cluster.until_catalogue_is_current().await;
+    assert_eq!(one.value("DELETE FROM twin").await, "7");
+    one.value("DROP TABLE own, twin").await;
     // pgdog 677
     let mut dump = tokio::process::Command::new(Server::Own.bin().join("pg_dump"));
     let dump = dump

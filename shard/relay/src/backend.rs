@@ -30,6 +30,8 @@ pub struct Backend {
     pub provisional: bool,
     /// Whether a trigger on the server does that for the present transaction.
     pub(crate) marks_commits: bool,
+    /// Whether it may have a rule on a temporary table, which the catalogue leaves out if another table has that name.
+    pub(crate) may_have_own_rule: bool,
     /// Whether its node is one of several.
     pub has_peers: bool,
     /// Whether its node reserves the numbers of sequences.

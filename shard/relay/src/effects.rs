@@ -29,6 +29,7 @@ pub fn leaves(binding: &mut Binding<'_>, session_effects: &[SessionEffect]) {
                     sequences::may_draw(binding);
                 }
                 inspect::suspect(binding, *suspicion, settings);
+                binding.backend.may_have_own_rule = true;
             }
             SessionEffect::Reinterprets => binding.relay.transaction.reinterprets = true,
             SessionEffect::BindsTypes => handover::binds_types(binding),

@@ -6,12 +6,11 @@
 use crate::backend::{InternalQuery, Pin};
 use crate::commit::{self, Commit};
 use crate::one_node::RoleWatch;
-use crate::rules::AnsweringRules;
 use crate::settings::{NOT_KEPT, ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
 use crate::state::{AdvisoryLock, Phase, QuorumWait, Status};
 use crate::unset::Check;
 use crate::wire::{Field, FromServer, Response};
-use crate::{Binding, Pooling, Problem, Settings, Step, defaults, effects, handover, inspect, one_node};
+use crate::{Binding, Pooling, Problem, Settings, Step, defaults, effects, handover, inspect, one_node, rules};
 
 /// Whether the connection holds something for its client.
 const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
@@ -165,9 +164,7 @@ pub(crate) fn internal_answer(binding: &mut Binding<'_>, internal_query: Interna
         (FromServer::Error, InternalQuery::Unset) => {
             binding.relay.customs.check = Check::Failed(Box::new(Problem::whole(message)))
         }
-        (FromServer::DataRow | FromServer::Error, InternalQuery::Rules) => {
-            binding.relay.transaction.rules = AnsweringRules::Possible
-        }
+        (FromServer::DataRow | FromServer::Error, InternalQuery::Rules) => rules::take_answer(binding, message),
         (FromServer::Error, InternalQuery::Tell) => one_node::not_told(binding, message),
         (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
             binding.relay.step = Some(Step::Lost(None))
