@@ -51,6 +51,53 @@ async fn all_nodes_have_the_roles_of_the_server_that_ran_the_statements() {
 }
 
 #[tokio::test]
+async fn no_password_reaches_the_role_that_still_has_its_name_on_a_peer() {
+    const SWAP: &str = "ALTER ROLE a RENAME TO c; ALTER ROLE b RENAME TO a; ALTER ROLE c RENAME TO b";
+    const SECRETS: &str = "SELECT string_agg(concat(rolpassword, rolcanlogin), ' ' ORDER BY rolname) FROM pg_authid WHERE rolname IN ('a', 'b')";
+    let cluster = start(&THREE, "").await;
+    cluster.sql_all(OWNER).await;
+    let [writer, peer, _] = &cluster.by_role().await;
+    let (mut client, mut blocker) = (cluster.client(writer).await, cluster.client(writer).await);
+    client
+        .value("CREATE ROLE a PASSWORD 'one'; CREATE USER b PASSWORD 'other'; CREATE USER witness")
+        .await;
+    let of_peer_after_a_comparison = async || {
+        let secret = "SELECT rolpassword FROM pg_authid WHERE rolname = 'witness'";
+        cluster.sql(writer, "ALTER ROLE witness PASSWORD 'new'").await;
+        let new = cluster.value(writer, secret).await.unwrap();
+        cluster.until_value(peer, secret, &new).await;
+        cluster.value(peer, SECRETS).await
+    };
+    cluster.settle().await;
+    let before = cluster.value(peer, SECRETS).await;
+
+    // The new names are committed, and not sent yet.
+    blocker.value("SELECT pg_advisory_lock(1)").await;
+    client
+        .send(&format!("Q {SWAP}; COMMIT; SELECT pg_advisory_xact_lock(1)"))
+        .await;
+    let waiting = "SELECT count(*) FROM pg_locks WHERE (locktype, classid, objid) = ('advisory', 0, 1) AND NOT granted";
+    cluster.until_value(writer, waiting, "1").await;
+    assert_eq!(of_peer_after_a_comparison().await, before);
+    blocker.value("SELECT pg_advisory_unlock(1)").await;
+    client.read("Z").await;
+    cluster.settle().await;
+    let swapped = cluster.value(writer, SECRETS).await;
+    assert_ne!(swapped, before);
+    assert_eq!(cluster.value(peer, SECRETS).await, swapped);
+
+    // They are sent, and the peer is behind.
+    for from in cluster.names().iter().filter(|it| *it != peer) {
+        cluster.hold(from, peer).await;
+    }
+    client.value(SWAP).await;
+    assert_eq!(of_peer_after_a_comparison().await, swapped);
+    cluster.resume_all().await;
+    cluster.settle().await;
+    assert_eq!(cluster.value(peer, SECRETS).await, before);
+}
+
+#[tokio::test]
 async fn a_revocation_holds_for_readers_and_for_a_node_that_was_down() {
     let mut cluster = start(&THREE, "quorum = 'durable'").await;
     cluster.sql_all(OWNER).await;

@@ -5,7 +5,7 @@
 pub(crate) mod alike;
 pub(crate) mod hba;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -45,6 +45,8 @@ const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN 
 const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin, \
     (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
     WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
+/// The schema of the last release lacks the function.
+const KNOWS_UNSENT: &str = "SELECT to_regproc('synapse.unsent_names') IS NOT NULL";
 
 /// By role: the secret, until when it is valid, and whether the role may sign in.
 pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
@@ -125,9 +127,15 @@ pub(crate) async fn passwords_unless(host: &FailoverHost, known: u64) -> Result<
     if host.local.gates.writer().is_none() {
         return Err(Error::NotWriter);
     }
-    let (own, _) = passwords(&host.local).await?;
+    let (mut own, _) = passwords(&host.local).await?;
     if digest(&own) == known {
         return Ok(NewPasswords::default());
+    }
+    // A name that is sent after this question is left out, and the position covers all others.
+    if host.local.value(KNOWS_UNSENT).await? {
+        for row in host.local.rows("SELECT synapse.unsent_names()", &[]).await? {
+            own.remove(row.try_get::<_, &str>(0)?);
+        }
     }
     // A password must not wait for a capture that is behind.
     let position = timeout(POLL_TIMEOUT, host.positions.committed()).await;
@@ -147,17 +155,31 @@ async fn compare_passwords(host: &FailoverHost, writer: Origin) -> Result<Vec<St
             .ask(writer, &request, DISK_TIMEOUT)
             .await
             .map_err(Error::Protocol)?;
-        let (Some(theirs), Appended(position)) = answer else {
+        let (Some(mut theirs), Appended(position)) = answer else {
             break;
         };
         // Passwords go by name, so a rename that is still on its way would give one to the wrong role.
-        host.positions.has_applied(&position, POLL_TIMEOUT).await;
+        let is_current = position != VersionVector::new() && host.positions.has_applied(&position, POLL_TIMEOUT).await;
         let before = std::mem::replace(&mut own, passwords(local).await?.0);
         if before == own {
+            if !is_current {
+                leave_out_renamed(&mut theirs, &own);
+            }
             return set_passwords(local, &own, theirs, writer).await;
         }
     }
     Ok(Vec::new())
+}
+
+/// A node that is behind still takes new passwords, but none of a role that shows a rename: its password goes to another
+/// name, or comes from one.
+fn leave_out_renamed(theirs: &mut Passwords, own: &Passwords) {
+    let only_in = |one: &Passwords, other: &Passwords| {
+        let differing = one.iter().filter(|(role, password)| other.get(*role) != Some(password));
+        BTreeSet::from_iter(differing.map(|(_, password)| password.clone()))
+    };
+    let (old, new) = (only_in(own, theirs), only_in(theirs, own));
+    theirs.retain(|role, password| !old.contains(password) && own.get(role).is_none_or(|here| !new.contains(here)));
 }
 
 /// A successor that has been away must not bring old passwords back.

@@ -260,5 +260,14 @@ BEGIN
     INSERT INTO synapse.roles_before SELECT pg_backend_pid(), synapse.session_start(), v_now WHERE p_more;
 END $$;
 
+-- The names of roles that the peers cannot know yet, because the statement that gave them has committed by itself.
+CREATE OR REPLACE FUNCTION synapse.unsent_names() RETURNS SETOF text
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT rolname::text
+      FROM synapse.roles_before b, pg_stat_get_activity(b.pid) a, pg_authid r
+     WHERE a.backend_start = b.started AND b.facts -> ('role ' || r.oid) ->> 3 IS DISTINCT FROM rolname
+$$;
+
 -- What sessions have left that ended in between.
 DELETE FROM synapse.roles_before WHERE pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_activity);
