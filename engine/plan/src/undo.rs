@@ -223,11 +223,23 @@ impl Touched {
         }
     }
 
+    /// The rows, about in the order of their key's index: shorter texts come first, as smaller numbers do. In the order of
+    /// their hashes each would need other pages than the one before.
+    fn by_key(&self) -> impl Iterator<Item = (&RowId, &(Whole, Without))> {
+        let mut rows = Vec::from_iter(&self.rows);
+        rows.sort_by_cached_key(|&(_, (key, _))| {
+            let key = key.row();
+            let texts = self.table.key.iter().map(|column| key[usize::from(column.0)].flat().1);
+            Vec::from_iter(texts.map(|text| (text.len(), text)))
+        });
+        rows.into_iter()
+    }
+
     /// Deletes all touched rows of a table with a key. No row of any slice is restored before all slices are cleared, so that
     /// no void value is in the way of a unique index.
     #[must_use]
     pub fn clear(&self) -> Batch<'_> {
-        self.batch(Step::Delete, self.rows.iter().map(|(id, (key, _))| (*id, key)))
+        self.batch(Step::Delete, self.by_key().map(|(id, (key, _))| (*id, key)))
     }
 
     /// The rows to delete from a table without a key, equal ones several times.
@@ -258,7 +270,7 @@ impl Touched {
     /// Inserts the rows with a key that are known to exist without the void commits.
     #[must_use]
     pub fn restore(&self) -> Batch<'_> {
-        self.insert(self.rows.iter().filter_map(|(id, (_, without))| match without {
+        self.insert(self.by_key().filter_map(|(id, (_, without))| match without {
             Without::Known(row) => Some((*id, row)),
             Without::Absent | Without::Unknown => None,
         }))
@@ -267,7 +279,7 @@ impl Touched {
     /// The keys of the rows that a peer has to give.
     pub fn unknown(&self) -> impl Iterator<Item = (RowId, &Whole)> {
         let is_unknown = |(_, (_, without)): &(&RowId, &(Whole, Without))| matches!(without, Without::Unknown);
-        self.rows.iter().filter(is_unknown).map(|(id, (key, _))| (*id, key))
+        self.by_key().filter(is_unknown).map(|(id, (key, _))| (*id, key))
     }
 
     /// Inserts these rows.
