@@ -123,6 +123,44 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     assert_eq!(cluster.value(writer, facts).await.unwrap(), wanted);
 }
 
+/// No statement is retried, so no later write mends what the undo has left wrong.
+#[tokio::test]
+async fn rows_that_are_updated_in_place_come_back_whole() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let schema = "SET ROLE app; CREATE TABLE keys (id int PRIMARY KEY); CREATE TABLE prices (id numeric PRIMARY KEY);
+        CREATE TABLE pages (id int PRIMARY KEY, body text, length int GENERATED ALWAYS AS (length(body)) STORED);
+        ALTER TABLE pages ALTER body SET STORAGE EXTERNAL";
+    cluster.ddl(schema).await;
+    let rows = "INSERT INTO keys VALUES (1), (2); INSERT INTO prices VALUES (1.0);
+        INSERT INTO pages SELECT n, repeat('x', 9000) FROM generate_series(1, 5) n";
+    cluster.sql("n1", rows).await;
+    let nodes @ [writer, a, _] = &cluster.by_role().await;
+    let void = [
+        "UPDATE keys SET id = id WHERE id = 1",
+        "DELETE FROM keys WHERE id = 2",
+        "UPDATE prices SET id = 1.00",
+        "UPDATE pages SET body = nullif(id, 1) WHERE id <= 3",
+        "UPDATE pages SET id = 40 WHERE id = 4",
+        "DELETE FROM pages WHERE id = 5",
+    ];
+    let void = void.map(|sql| format!("{sql} RETURNING pg_current_wal_lsn()"));
+    for mut client in lose(&mut cluster, nodes, &void.each_ref().map(String::as_str)).await {
+        has(&client.read("Z").await, "E08007");
+    }
+    // The peer has no row under this key any more.
+    cluster
+        .client(a)
+        .await
+        .value("UPDATE pages SET id = 30 WHERE id = 3")
+        .await;
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster.until_ready().await;
+    cluster.equal(&["keys", "prices", "pages"]).await;
+    let facts = "SELECT concat_ws(' ', sum(id), sum(length), (SELECT sum(id) FROM keys), (TABLE prices)) FROM pages";
+    assert_eq!(cluster.value(writer, facts).await.unwrap(), "42 45000 3 1.0");
+}
+
 /// A conflict would cost the table's feeds.
 #[tokio::test]
 async fn a_row_that_is_fetched_ahead_makes_no_conflict() {

@@ -10,7 +10,7 @@ use synapse_engine_identity::{Hlc, KeyHash, RowId, TableId, TxnId};
 use synapse_engine_replication::Rules;
 
 use crate::batch::present;
-use crate::{Added, Batch, Error, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
+use crate::{Added, Batch, Constrained, Error, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
 
 /// A row without the void commits.
 #[derive(Debug)]
@@ -235,11 +235,33 @@ impl Touched {
         rows.into_iter()
     }
 
-    /// Deletes all touched rows of a table with a key. No row of any slice is restored before all slices are cleared, so that
-    /// no void value is in the way of a unique index.
+    /// Whether the rows that a peer has to give stay until then, and are updated. That is half the work. They must be in the
+    /// way of no other row, and an UPDATE must be able to set all that they have.
+    #[must_use]
+    pub fn is_updated_in_place(&self) -> bool {
+        let table = &self.table;
+        table.constrained == Constrained::No && !table.columns.iter().any(|column| column.identity_always)
+    }
+
+    /// Deletes the other touched rows of a table with a key. No row of any slice is restored before all slices are cleared, so
+    /// that no void value is in the way of a unique index.
     #[must_use]
     pub fn clear(&self) -> Batch<'_> {
-        self.batch(Step::Delete, self.by_key().map(|(id, (key, _))| (*id, key)))
+        let in_place = self.is_updated_in_place();
+        let going = self
+            .by_key()
+            .filter(|(_, (_, without))| !(in_place && matches!(without, Without::Unknown)));
+        self.delete(going.map(|(id, (key, _))| (*id, key)))
+    }
+
+    /// Deletes the rows with these keys.
+    pub fn delete<'a>(&self, keys: impl Iterator<Item = (RowId, &'a Whole)>) -> Batch<'a> {
+        self.batch(Step::Delete, keys)
+    }
+
+    /// Gives these rows their values. Those that are missing drop out.
+    pub fn update<'a>(&self, rows: impl Iterator<Item = (RowId, &'a Whole)>) -> Batch<'a> {
+        self.batch(Step::Update, rows)
     }
 
     /// The rows to delete from a table without a key, equal ones several times.

@@ -66,8 +66,9 @@ impl<'k> Suspects<'k> {
         let mut found: Vec<(Reference, Commit)> = Vec::new();
         if touched.table.has_key() {
             let rows: Vec<RowId> = touched.rows.keys().copied().collect();
+            let keys = touched.delete(touched.rows.iter().map(|(id, (key, _))| (*id, key)));
             let present = transaction
-                .present_values(&touched.clear(), &touched.table, &columns, &rows)
+                .present_values(&keys, &touched.table, &columns, &rows)
                 .await?;
             found.extend(present.into_iter().map(|(row, texts)| (texts, touched.by[&row])));
         }

@@ -1,6 +1,6 @@
 //! Writes one table's rows of a slice as they are without the void commits, and asks a peer for what the stream lacks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use synapse_engine_context::error::{AskError, Error};
@@ -115,7 +115,7 @@ async fn fetch(
     }
 }
 
-/// Asks for these rows, and inserts them while they come.
+/// Asks for these rows, and writes them while they come.
 async fn receive(
     transaction: &mut Transaction<'_>,
     touched: &Touched,
@@ -128,7 +128,7 @@ async fn receive(
         Err(error) => return Ok(Err(error)),
     };
     let (table, columns) = (&touched.table, writable(&touched.table));
-    let (mut due, mut found, mut bytes) = (rows.iter().copied(), Vec::<(RowId, Whole)>::new(), 0);
+    let (mut due, mut found, mut absent, mut bytes) = (rows.iter().copied(), Vec::new(), Vec::new(), 0);
     loop {
         let (more, is_complete) = match asked.next().await {
             Ok(Some(Answer::ManyRowTexts(more))) if more.len() <= due.len() => (more, false),
@@ -138,19 +138,41 @@ async fn receive(
             Err(error) => return Ok(Err(error)),
         };
         for (texts, id) in more.into_iter().zip(due.by_ref()) {
-            let Some(texts) = texts else { continue };
+            let Some(texts) = texts else {
+                absent.push(id);
+                continue;
+            };
             bytes += size_of_val(&texts[..]) + texts.iter().flatten().map(Vec::len).sum::<usize>();
             found.push((id, Whole::of(table.columns.len(), columns.iter().copied().zip(texts))));
         }
         if is_complete || bytes > FETCHED_BYTES_MAX {
-            let batch = touched.insert(found.iter().map(|(id, row)| (*id, row)));
-            insert(transaction, touched, &batch).await?;
-            (found, bytes) = (Vec::new(), 0);
+            write(transaction, touched, found, &absent).await?;
+            (found, absent, bytes) = (Vec::new(), Vec::new(), 0);
         }
         if is_complete {
             return Ok(Ok(()));
         }
     }
+}
+
+/// Writes the rows that a peer has `found`, and removes those that are `absent` there.
+async fn write(
+    transaction: &mut Transaction<'_>,
+    touched: &Touched,
+    mut found: Vec<(RowId, Whole)>,
+    absent: &[RowId],
+) -> Result<(), Failure> {
+    if touched.is_updated_in_place() {
+        let delete = touched.delete(absent.iter().map(|id| (*id, &touched.rows[id].0)));
+        transaction.execute(&delete, &HashMap::new()).await?;
+        let missing = {
+            let update = touched.update(found.iter().map(|(id, row)| (*id, row)));
+            HashSet::<RowId>::from_iter(transaction.execute(&update, &HashMap::new()).await?.dropouts)
+        };
+        found.retain(|(id, _)| missing.contains(id));
+    }
+    let batch = touched.insert(found.iter().map(|(id, row)| (*id, row)));
+    insert(transaction, touched, &batch).await
 }
 
 /// A peer's row can have a unique value that another row here has not given up yet. The write that gave it that value is still
