@@ -86,15 +86,25 @@ async fn no_password_reaches_the_role_that_still_has_its_name_on_a_peer() {
     assert_ne!(swapped, before);
     assert_eq!(cluster.value(peer, SECRETS).await, swapped);
 
-    // They are sent, and the peer is behind.
+    // A peer that is behind takes new passwords, until names are on their way to it.
+    assert_eq!(of_peer_after_a_comparison().await, swapped);
     for from in cluster.names().iter().filter(|it| *it != peer) {
         cluster.hold(from, peer).await;
     }
-    client.value(SWAP).await;
+    client.value("INSERT INTO t VALUES (1)").await;
     assert_eq!(of_peer_after_a_comparison().await, swapped);
+    client
+        .value(&format!(
+            "{SWAP}; ALTER ROLE a PASSWORD 'third'; ALTER ROLE b PASSWORD 'fourth'"
+        ))
+        .await;
+    let log = || std::fs::read_to_string(&cluster.node(peer).log).unwrap();
+    let waits = async || log().contains("roles may have new names").then_some(());
+    cluster.until("the peer says why it takes no passwords", waits).await;
+    assert_eq!(cluster.value(peer, SECRETS).await, swapped);
     cluster.resume_all().await;
     cluster.settle().await;
-    assert_eq!(cluster.value(peer, SECRETS).await, before);
+    assert_eq!(cluster.value(peer, SECRETS).await, cluster.value(writer, SECRETS).await);
 }
 
 #[tokio::test]

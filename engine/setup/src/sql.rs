@@ -190,7 +190,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.await_ddl, synapse.has_wal_grown, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, synapse.only_here, \
-    synapse.hba_rules, synapse.hba_files, synapse.unsent_names, \
+    synapse.hba_rules, synapse.hba_files, synapse.role_names, \
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.refuse_misplaced, \

@@ -53,6 +53,8 @@ pub enum Error {
 
     #[error("it is not the writer")]
     NotWriter,
+    #[error("roles may have new names that have not arrived yet; hint: `synapsectl status` shows what is behind")]
+    NamesOnTheirWay,
     #[error("{0} is no longer the writer")]
     TermOver(NodeId),
     #[error("it could not renew the writer lease")]

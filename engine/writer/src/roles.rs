@@ -5,7 +5,7 @@
 pub(crate) mod alike;
 pub(crate) mod hba;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -46,7 +46,9 @@ const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvalidunt
     (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
     WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
 /// The schema of the last release lacks the function.
-const KNOWS_UNSENT: &str = "SELECT to_regproc('synapse.unsent_names') IS NOT NULL";
+const KNOWS_NAMES: &str = "SELECT to_regproc('synapse.role_names') IS NOT NULL";
+const NAMES: &str = "SELECT mark, unsent FROM synapse.role_names()";
+const NAMES_OF_LAST_RELEASE: &str = "SELECT array_agg((oid, rolname) ORDER BY oid)::text FROM pg_authid";
 
 /// By role: the secret, until when it is valid, and whether the role may sign in.
 pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
@@ -58,6 +60,8 @@ pub(crate) type Changed = BTreeMap<String, Option<i64>>;
 pub(crate) struct Roles {
     /// Roles that can sign in on the writer, and not in the same way here.
     odd: Mutex<Vec<String>>,
+    /// On the writer: a digest of the roles' names, and a position from which on they have them.
+    named: Mutex<Option<(u64, VersionVector)>>,
     pub(crate) hba: hba::Hba,
 }
 
@@ -86,6 +90,18 @@ impl Roles {
         let odd = compare_passwords(host, writer).await?;
         *self.odd.lock().expect(UNPOISONED) = odd;
         Ok(())
+    }
+
+    /// The position stays while the names do, so that a new password waits for no link or capture that is behind.
+    async fn named_at(&self, host: &FailoverHost, names: u64) -> Result<VersionVector, Error> {
+        let named = self.named.lock().expect(UNPOISONED).clone();
+        if let Some((_, position)) = named.filter(|(known, _)| *known == names) {
+            return Ok(host.positions.without_past(position.iter()));
+        }
+        let position = timeout(POLL_TIMEOUT, host.positions.committed()).await;
+        let position = position.map_err(|_| Error::NamesOnTheirWay)??;
+        *self.named.lock().expect(UNPOISONED) = Some((names, position.clone()));
+        Ok(position)
     }
 }
 
@@ -120,26 +136,32 @@ pub(crate) async fn passwords(local: &Local) -> Result<(Passwords, Changed), Err
         .collect()
 }
 
-/// The writer's passwords unless they have this digest, and then a position behind the changes that they show.
+/// The writer's passwords unless they have this digest, and then a position from which on the roles have these names.
 type NewPasswords = (Option<Passwords>, Appended<VersionVector>);
 
 pub(crate) async fn passwords_unless(host: &FailoverHost, known: u64) -> Result<NewPasswords, Error> {
-    if host.local.gates.writer().is_none() {
-        return Err(Error::NotWriter);
-    }
+    let gate = host.local.gates.writer().ok_or(Error::NotWriter)?;
     let (mut own, _) = passwords(&host.local).await?;
-    if digest(&own) == known {
+    let differs = digest(&own) != known;
+    // Read after the passwords, so that the position is behind each rename that they show.
+    let (mark, unsent) = names(&host.local).await?;
+    let term = gate.state().map(|state| state.id);
+    let position = host.roles.named_at(host, digest(&(term, mark, &unsent))).await;
+    if !differs {
+        // The position is only noted for later, and the next question tries again.
         return Ok(NewPasswords::default());
     }
-    // A name that is sent after this question is left out, and the position covers all others.
-    if host.local.value(KNOWS_UNSENT).await? {
-        for row in host.local.rows("SELECT synapse.unsent_names()", &[]).await? {
-            own.remove(row.try_get::<_, &str>(0)?);
-        }
+    own.retain(|role, _| !unsent.contains(role));
+    Ok((Some(own), Appended(position?)))
+}
+
+/// A text that changes with each role's name, and the names that the peers cannot know yet.
+async fn names(local: &Local) -> Result<(String, Vec<String>), Error> {
+    if !local.value(KNOWS_NAMES).await? {
+        return Ok((local.value(NAMES_OF_LAST_RELEASE).await?, Vec::new()));
     }
-    // A password must not wait for a capture that is behind.
-    let position = timeout(POLL_TIMEOUT, host.positions.committed()).await;
-    Ok((Some(own), Appended(position.unwrap_or(Ok(VersionVector::default()))?)))
+    let row = local.session().await?.query_typed_one(NAMES, &[]).await?;
+    Ok((row.try_get(0)?, row.try_get(1)?))
 }
 
 /// Returns the roles that still differ.
@@ -155,31 +177,19 @@ async fn compare_passwords(host: &FailoverHost, writer: Origin) -> Result<Vec<St
             .ask(writer, &request, DISK_TIMEOUT)
             .await
             .map_err(Error::Protocol)?;
-        let (Some(mut theirs), Appended(position)) = answer else {
+        let (Some(theirs), Appended(position)) = answer else {
             break;
         };
         // Passwords go by name, so a rename that is still on its way would give one to the wrong role.
-        let is_current = position != VersionVector::new() && host.positions.has_applied(&position, POLL_TIMEOUT).await;
+        if !host.positions.has_applied(&position, POLL_TIMEOUT).await {
+            return Err(Error::NamesOnTheirWay);
+        }
         let before = std::mem::replace(&mut own, passwords(local).await?.0);
         if before == own {
-            if !is_current {
-                leave_out_renamed(&mut theirs, &own);
-            }
             return set_passwords(local, &own, theirs, writer).await;
         }
     }
     Ok(Vec::new())
-}
-
-/// A node that is behind still takes new passwords, but none of a role that shows a rename: its password goes to another
-/// name, or comes from one.
-fn leave_out_renamed(theirs: &mut Passwords, own: &Passwords) {
-    let only_in = |one: &Passwords, other: &Passwords| {
-        let differing = one.iter().filter(|(role, password)| other.get(*role) != Some(password));
-        BTreeSet::from_iter(differing.map(|(_, password)| password.clone()))
-    };
-    let (old, new) = (only_in(own, theirs), only_in(theirs, own));
-    theirs.retain(|role, password| !old.contains(password) && own.get(role).is_none_or(|here| !new.contains(here)));
 }
 
 /// A successor that has been away must not bring old passwords back.

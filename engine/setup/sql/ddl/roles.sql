@@ -219,6 +219,7 @@ BEGIN
         END IF;
         -- Version 0.1.0 skips this kind, and would stop at a new one.
         PERFORM synapse.emit('end', 'changes of roles', v_changes);
+        PERFORM nextval('synapse.renames') WHERE v_changes @? '$[*] ? (@.kind == "rename")';
         -- Each cell runs CLUSTER by itself.
         PERFORM synapse.keep_roles(v_changes) WHERE v_changes @? '$[*] ? (@.kind != "clustered")';
         -- Later statements of this transaction need not ask whether the peers have these roles.
@@ -260,13 +261,17 @@ BEGIN
     INSERT INTO synapse.roles_before SELECT pg_backend_pid(), synapse.session_start(), v_now WHERE p_more;
 END $$;
 
--- The names of roles that the peers cannot know yet, because the statement that gave them has committed by itself.
-CREATE OR REPLACE FUNCTION synapse.unsent_names() RETURNS SETOF text
+-- The mark changes with the name of any role. The peers cannot know an unsent name yet, because the statement that
+-- gave it has committed by itself.
+CREATE OR REPLACE FUNCTION synapse.role_names(OUT mark text, OUT unsent text[])
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
-    SELECT rolname::text
-      FROM synapse.roles_before b, pg_stat_get_activity(b.pid) a, pg_authid r
-     WHERE a.backend_start = b.started AND b.facts -> ('role ' || r.oid) ->> 3 IS DISTINCT FROM rolname
+    SELECT concat(pg_sequence_last_value('synapse.renames'), array_agg((oid, rolname) ORDER BY oid)),
+           array(SELECT rolname::text
+                   FROM synapse.roles_before b, pg_stat_get_activity(b.pid) a, pg_authid r
+                  WHERE a.backend_start = b.started AND b.facts -> ('role ' || r.oid) ->> 3 IS DISTINCT FROM rolname
+                  ORDER BY 1)
+      FROM pg_authid
 $$;
 
 -- What sessions have left that ended in between.

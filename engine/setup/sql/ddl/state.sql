@@ -57,6 +57,9 @@ CREATE UNLOGGED TABLE IF NOT EXISTS synapse.roles_before (
     facts   jsonb NOT NULL
 );
 
+-- Counts the renames of roles, so that one shows even after the next has taken it back.
+CREATE SEQUENCE IF NOT EXISTS synapse.renames;
+
 -- Statements of peers that run beside the link, outside of a transaction.
 CREATE TABLE IF NOT EXISTS synapse.ddl_jobs (
     id      bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
