@@ -2,6 +2,7 @@
 
 pub(crate) mod announce;
 mod locators;
+mod policies;
 mod reach;
 mod routes;
 mod routines;
@@ -17,6 +18,7 @@ use synapse_shard_classify::{ANSWERING_RULE, Catalog, Code, Effect, Function, Us
 use synapse_shard_oids::{Form, Type, Types};
 use tokio_postgres::Client;
 
+use crate::catalog::policies::Printed;
 use crate::digest::digest;
 use crate::error::Error;
 use crate::host::FailoverHost;
@@ -72,29 +74,34 @@ type Reading = future::Shared<BoxFuture<'static, Result<(u64, Catalog), Arc<Erro
 pub(crate) struct CatalogReader {
     /// The last reading, with a digest of the versions that it was begun for.
     last: Mutex<Option<(u64, Reading)>>,
+    printed: Arc<Mutex<Printed>>,
 }
 
 impl CatalogReader {
     pub(crate) async fn catalog(&self, host: &FailoverHost) -> Result<Catalog, Error> {
-        let (shared, has_cells) = (Arc::clone(&host.local.shared), host.cell.report().is_some());
+        let shared = Arc::clone(&host.local.shared);
+        let printed = host.cell.report().map(|_| Arc::clone(&self.printed));
         let versions = [versions::of_code(host).await?, versions::of_objects(&host.local).await?];
         let wanted = digest(&(versions, shared.directory().fingerprint));
         let reading = {
             let mut last = self.last.lock().expect(UNPOISONED);
             let before = last.take_if(|(of, reading)| *of != wanted || matches!(reading.peek(), Some(Err(_))));
             let before = before.and_then(|(_, reading)| reading.peek()?.clone().ok());
-            let new = async move { renew(&shared, has_cells, versions, before).await.map_err(Arc::new) };
+            let new = async move {
+                renew(&shared, printed.as_deref(), versions, before)
+                    .await
+                    .map_err(Arc::new)
+            };
             last.get_or_insert_with(|| (wanted, new.boxed().shared())).1.clone()
         };
         reading.await.map(|(_, catalog)| catalog).map_err(Error::Catalog)
     }
 }
 
-/// The daemon's own list of tables follows a change late, and must not cause a second reading. By then the next
-/// migration may have locked a table whose policies are printed, and may wait for that very reading.
+/// The daemon's own list of tables follows a change late, and must not cause a second reading.
 async fn renew(
     shared: &Arc<Shared>,
-    has_cells: bool,
+    printed: Option<&Mutex<Printed>>,
     versions: [u64; 2],
     before: Option<(u64, Catalog)>,
 ) -> Result<(u64, Catalog), Error> {
@@ -102,7 +109,7 @@ async fn renew(
     let now = digest(&(versions, tables.fingerprint()));
     match before {
         Some((then, catalog)) if then == now => Ok((now, catalog)),
-        Some(_) | None => Ok((now, read(shared, has_cells, tables.why_not_replicated).await?)),
+        Some(_) | None => Ok((now, read(shared, printed, tables.why_not_replicated).await?)),
     }
 }
 
@@ -111,7 +118,8 @@ pub fn refused_code(session: &Client) -> BoxFuture<'_, Result<Vec<String>, Error
     Box::pin(async move {
         session.batch_execute("SET jit = off").await?;
         let [code, _] = reach::rows(session).await?;
-        Ok(routes::read(session, code, Vec::new()).await?.refused_code())
+        let printed = Printed::default().renewed(session).await?;
+        Ok(routes::read(session, code, Vec::new(), &printed).await?.refused_code())
     })
 }
 
@@ -130,7 +138,12 @@ pub(crate) async fn types(local: &Local) -> Result<Types, Error> {
 }
 
 /// The reading takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.
-async fn read(shared: &Arc<Shared>, has_cells: bool, left_out: Vec<LeftOut>) -> Result<Catalog, Error> {
+/// Routes are read only with `printed`, which a cluster of one cell lacks.
+async fn read(
+    shared: &Arc<Shared>,
+    printed: Option<&Mutex<Printed>>,
+    left_out: Vec<LeftOut>,
+) -> Result<Catalog, Error> {
     let (session, mut catalog) = (sql::connect(shared, "catalogue").await?, Catalog::default());
     for row in session.query(FUNCTIONS, &[]).await? {
         let function = if row.try_get(1)? {
@@ -150,8 +163,11 @@ async fn read(shared: &Arc<Shared>, has_cells: bool, left_out: Vec<LeftOut>) -> 
         );
     }
     let [code, temporary] = reach::rows(&session).await?;
-    if has_cells {
-        catalog.tables = Some(routes::read(&session, code.clone(), temporary).await?);
+    if let Some(printed) = printed {
+        let before = printed.lock().expect(UNPOISONED).clone();
+        let now = before.renewed(&session).await?;
+        *printed.lock().expect(UNPOISONED) = now.clone();
+        catalog.tables = Some(routes::read(&session, code.clone(), temporary, &now).await?);
     }
     catalog.set_reach(reach::read(&session, code).await?);
     let mut readers = Vec::new();

@@ -173,7 +173,7 @@ pub(crate) enum Held {
 
 /// Holds a statement back while the catalogue cannot explain its names.
 ///
-/// So is the first schema change of a block. The server locks a table to print its policies, so the reading of the catalogue
+/// So is the first schema change of a block. The server locks a table to print a new policy, so the reading of the catalogue
 /// would wait for that block, and its next statement for the reading.
 pub(crate) fn usable_route(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<Arc<Route>, Stalled> {
     let overtakes = verdict.route.as_ref().is_some_and(|route| route.overtakes_catalog)

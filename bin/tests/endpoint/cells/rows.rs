@@ -48,6 +48,27 @@ async fn a_policy_reads_the_rows_of_its_own_shard() {
     let cluster = three_cells(include_str!("policies.sql"), &shard).await;
     let wrong = transcript(&cluster, include_str!("policies.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    no_lock_on_the_tables_of_a_policy_holds_up_the_catalogue(&cluster).await;
+}
+
+async fn no_lock_on_the_tables_of_a_policy_holds_up_the_catalogue(cluster: &Cluster) {
+    const AS_ANN: &str =
+        "Q BEGIN|Q SET LOCAL ROLE clerk|Q SET LOCAL app.who = 'ann'|Q SELECT id FROM project WHERE org = 1|Q COMMIT";
+    let mut client = cluster.client("n1").await;
+    let holder = cluster.open("n1", "LOCK TABLE member, project").await;
+    client
+        .value("CREATE FUNCTION one() RETURNS int IMMUTABLE RETURN 1")
+        .await;
+    assert_eq!(client.value("SELECT count(*) FROM note WHERE org = one()").await, "1");
+    holder.batch_execute("COMMIT").await.unwrap();
+    has(&client.run(AS_ANN).await, "(10)");
+
+    // The policy's old text would name a table whose rows may be in any shard.
+    client.value("ALTER TABLE member RENAME TO members").await;
+    client
+        .value("CREATE VIEW member AS SELECT 1 AS org, who FROM members")
+        .await;
+    has(&client.run(AS_ANN).await, "(10)");
 }
 
 async fn a_row_that_changes_its_cell_in_one_transaction_is_never_missed(cluster: &Cluster) {

@@ -3,6 +3,7 @@
 use synapse_shard_sql::{By, Locator, Locators};
 use tokio_postgres::Client;
 
+use crate::catalog::policies::{PRINTED, Printed};
 use crate::catalog::routes::key_type;
 use crate::error::Error;
 
@@ -43,13 +44,17 @@ const LOCATORS: &str = "
            format('SELECT synapse.shard_of((%1$s)::%2$s) WHERE pg_catalog.row_security_active(%3$L::pg_catalog.regclass) '
                   'AND synapse.key_of_policies(%3$L, %4$L) OPERATOR(pg_catalog.=) %1$L',
                   value, key_type, format('%I.%I', nspname, relname), shard_key), false, false
-      FROM sharded, synapse.key_of_policies(oid, shard_key) AS value WHERE relrowsecurity AND value IS NOT NULL AND guard IS NULL
+      FROM sharded, jsonb_extract_path_text({printed}, oid::text, 'key') AS value
+     WHERE relrowsecurity AND value IS NOT NULL AND guard IS NULL
     ORDER BY 1, 2, 6, 7, 3";
 
 /// A table's own keys come before its foreign keys.
-pub(super) async fn read(session: &Client) -> Result<Locators, Error> {
+pub(super) async fn read(session: &Client, printed: &Printed) -> Result<Locators, Error> {
     let mut all = Locators::new();
-    for row in session.query(LOCATORS, &[]).await? {
+    for row in session
+        .query(&LOCATORS.replace("{printed}", PRINTED), &[&printed.json()])
+        .await?
+    {
         let by = match (row.try_get(2)?, key_type(row.try_get(3)?), row.try_get("is_foreign")?) {
             (Some(column), Some(of_type), false) => By::UniqueKey(column, of_type),
             (Some(column), Some(of_type), true) => By::ForeignKey(column, of_type),

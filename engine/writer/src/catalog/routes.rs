@@ -10,6 +10,7 @@ use synapse_shard_sql::{
 };
 use tokio_postgres::{Client, Row};
 
+use crate::catalog::policies::Printed;
 use crate::catalog::{locators, reach, routines};
 use crate::error::Error;
 use crate::sequences::lender::LENDS;
@@ -109,13 +110,18 @@ const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg
       AND (l.oid < 16384 OR l.typtype = 'd') AND (r.oid < 16384 OR r.typtype = 'd'))";
 
 /// `code` and `temporary` have the rows of [`reach::rows`].
-pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) -> Result<Tables, Error> {
+pub(super) async fn read(
+    session: &Client,
+    code: Vec<Row>,
+    temporary: Vec<Row>,
+    printed: &Printed,
+) -> Result<Tables, Error> {
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
     tables.has_cascading_keys = session.query_one(HAS_CASCADING_KEYS, &[]).await?.try_get(0)?;
     tables.loans = loans(session).await?;
     tables.checked_keys = Some(checked_keys(session).await?);
-    tables.locators = locators::read(session).await?;
+    tables.locators = locators::read(session, printed).await?;
     tables.skipping = routines::skipping(session).await?;
     for row in session.query(TIMED, &[]).await? {
         let (names, defaults): (Vec<String>, Vec<Option<String>>) = (row.try_get(2)?, row.try_get(3)?);
@@ -152,7 +158,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
             _ => {}
         }
     }
-    let (routines, early) = (routines::read(session).await?, routines::early(session).await?);
+    let (routines, early) = (routines::read(session, printed).await?, routines::early(session).await?);
     sources.deferred = routines::deferred(session).await?;
     sources.forwardable = routines::forwardable(session).await?;
     let parse = move || add(&mut sources, &code, &tables).map(|()| (sources, tables));

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use synapse_shard_classify::{Forwardable, Input, Routine};
 use tokio_postgres::Client;
 
+use crate::catalog::policies::{PRINTED, Printed};
 use crate::catalog::routes::key_type;
 use crate::error::Error;
 
@@ -31,15 +32,15 @@ const ROUTINES: &str = r"
 /// column with its table, but for those of a `FULL JOIN … USING`.
 const POLICIES: &str = r"
     SELECT relname::text, clause, nspname::text, shard_key::text,
-           string_agg(format('SELECT FROM %I.%I WHERE %I = $1 AND %s',
-                             nspname, relname, shard_key, pg_get_expr(tree, polrelid)), ';' ORDER BY polname)
-      FROM pg_policy JOIN synapse.all_kinds ON relation = polrelid JOIN pg_class c ON c.oid = polrelid
+           string_agg(format('SELECT FROM %I.%I WHERE %I = $1 AND %s', nspname, relname, shard_key, condition), ';' ORDER BY polname)
+      FROM pg_policy y JOIN synapse.all_kinds ON relation = polrelid JOIN pg_class c ON c.oid = polrelid
       JOIN pg_namespace n ON n.oid = relnamespace,
-           LATERAL (VALUES ('using', polqual), ('with_check', polwithcheck)) AS clauses (clause, tree)
+           LATERAL (VALUES ('using', polqual), ('with_check', polwithcheck)) AS clauses (clause, tree),
+           jsonb_extract_path_text({printed}, polrelid::text, clause, y.oid::text) AS condition
      WHERE shard_key IS NOT NULL AND NOT follows AND tree::text ~ 'SUBLINK|:(funcid|resulttype) \d{5}'
        AND NOT EXISTS (SELECT FROM pg_policy p JOIN pg_class o ON o.oid = p.polrelid WHERE o.relname = c.relname AND o.oid <> c.oid)
        AND NOT EXISTS (SELECT FROM pg_proc WHERE proname::text = concat(relname, '_policy_', clause))
-     GROUP BY 1, 2, 3, 4 HAVING bool_and(tree::text !~ ':jointype 2 ')";
+     GROUP BY 1, 2, 3, 4 HAVING bool_and(tree::text !~ ':jointype 2 ' AND condition IS NOT NULL)";
 /// `BEFORE INSERT` triggers, defaults, checks and policies, each with all tables through which it gets rows.
 const EARLY: &str = "SELECT DISTINCT relname::text, function FROM synapse.kinds \
     JOIN pg_class c ON c.oid = ANY (relation::oid || ARRAY(SELECT pg_partition_ancestors(relation)::oid)), LATERAL (\
@@ -64,7 +65,7 @@ const FORWARDABLE: &str = "SELECT relname::text, proname::text, min(label), bool
     JOIN pg_proc p ON p.oid = tgfoid LEFT JOIN synapse.forwardable ON trigger = t.oid \
     WHERE NOT tgisinternal AND tgtype & 28 <> 0 GROUP BY 1, 2 HAVING count(label) = count(*)";
 
-pub(super) async fn read(session: &Client) -> Result<Vec<Routine>, Error> {
+pub(super) async fn read(session: &Client, printed: &Printed) -> Result<Vec<Routine>, Error> {
     let mut all = Vec::new();
     for row in session.query(ROUTINES, &[]).await? {
         // A database in SQL_ASCII may hold bytes that are no UTF-8.
@@ -85,7 +86,10 @@ pub(super) async fn read(session: &Client) -> Result<Vec<Routine>, Error> {
             key_of_policy: None,
         });
     }
-    for row in session.query(POLICIES, &[]).await? {
+    for row in session
+        .query(&POLICIES.replace("{printed}", PRINTED), &[&printed.json()])
+        .await?
+    {
         let Ok(source) = row.try_get(4) else { continue };
         all.push(Routine {
             name: of_policies(row.try_get(0)?, row.try_get(1)?),
