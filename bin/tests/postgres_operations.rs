@@ -1,6 +1,8 @@
 //! Runs every command of the pages for operators on the servers of `docs/start/own-servers.md`.
 
 mod life;
+#[path = "cluster/programs.rs"]
+mod programs;
 
 use std::collections::BTreeSet;
 

@@ -10,6 +10,7 @@ mod archive;
 mod contents;
 pub(crate) mod pgbench;
 mod processes;
+mod programs;
 pub(crate) mod scratch;
 mod servers;
 mod sql;
@@ -182,12 +183,9 @@ impl Drop for Cluster {
 
 fn silent(_: &str) {}
 
-/// The daemon of a cluster's nodes: that of this build, unless `SYNAPSE_TEST_PROGRAMS` names the folder of another.
+/// The daemon of a cluster's nodes.
 pub(crate) fn daemon() -> PathBuf {
-    match std::env::var_os("SYNAPSE_TEST_PROGRAMS") {
-        Some(folder) => Path::new(&folder).join("synapsed"),
-        None => PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
-    }
+    programs::program("synapsed")
 }
 
 /// Fails the test. A program that has ended during its start was not merely slow.

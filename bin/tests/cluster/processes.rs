@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Runs `synapsectl` with a node's configuration.
     pub(crate) fn synapsectl(&self, node: &str, arguments: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synapsectl"));
+        let mut command = Command::new(super::programs::program("synapsectl"));
         command.args(arguments).arg("--config").arg(&self.node(node).config);
         command.output().unwrap()
     }

@@ -177,7 +177,7 @@ impl Cluster {
             "[node]\nname = 'e1'\ndata-dir = {dir:?}\n[cluster]\nname = 'sandbox'\njoin = {links:?}\n[endpoint]\nlisten = '127.0.0.1:{port}'\nauth = 'trust'\nquorum = 'durable'\nwait-timeout = '3m'\n{keys}"
         );
         std::fs::write(dir.with_extension("toml"), config).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synapsed"));
+        let mut command = Command::new(cluster::daemon());
         command
             .args([
                 "endpoint",

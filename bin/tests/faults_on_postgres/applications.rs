@@ -1,7 +1,5 @@
 //! A cluster with the defaults, and an application with an ordinary role on it.
 
-use std::path::PathBuf;
-
 use tokio_postgres::{Client, NoTls};
 
 use crate::cluster::{Cluster, Programs, Server};
@@ -14,7 +12,7 @@ pub(crate) async fn start(endpoint: Option<&str>, schema: &str) -> Cluster {
     let programs = Programs {
         writers: Some(crate::cluster::Writers::Many),
         servers: servers.collect(),
-        synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
+        synapsed: crate::cluster::daemon(),
         schema_changes: None,
         endpoint: endpoint.map(str::to_owned),
     };

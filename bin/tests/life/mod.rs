@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use synapse_wal_testing::Page;
 
+use crate::programs::program;
+
 const GROW: &str = include_str!("grow.sh");
 const LOSS: &str = include_str!("loss.sh");
 const BANK: &str = include_str!("bank.sh");
@@ -34,15 +36,8 @@ fn weed() -> String {
 }
 
 fn tell(base_port: u16, stories: &[&str]) {
-    let fetch = Path::new(env!("CARGO_BIN_EXE_synapsed")).with_file_name("wal-archive");
-    let restore = fetch.with_file_name("pitr-restore");
-    let programs = [
-        env!("CARGO_BIN_EXE_synapsed"),
-        env!("CARGO_BIN_EXE_synapsectl"),
-        fetch.to_str().expect("a plain path"),
-        restore.to_str().expect("a plain path"),
-    ];
-    let page = Page::reader(&programs);
+    let programs = ["synapsed", "synapsectl", "wal-archive", "pitr-restore"].map(program);
+    let page = Page::reader(&programs.each_ref().map(|path| path.to_str().expect("a plain path")));
     for (name, text) in FILES {
         std::fs::write(page.home().join(name), text).expect("there is room in /tmp");
     }
