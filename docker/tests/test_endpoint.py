@@ -96,6 +96,8 @@ class Endpoint(unittest.TestCase):
         sql("CREATE TABLE notes (tenant int PRIMARY KEY, note text); SELECT synapse.shard_table('notes', 'tenant')")
         sql(f"INSERT INTO notes SELECT i, 'of ' || i FROM generate_series({TENANTS[0]}, {TENANTS[-1]}) i")
         start(with_cells, MAIN + B, "prometheus")
+        # The manual takes the roles from the server of n1, which need not be the writer.
+        with_cells.ctl("n2", "writer", "move", "--to", "n2")
         follow("A second cell", with_cells)
         until(lambda: query('synapse_cell_shards{cell="b"} > 0'))
         # This waits for the rest of the moves.
