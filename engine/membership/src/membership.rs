@@ -356,7 +356,9 @@ impl Membership {
             tracing::debug!(%error, "the metadata log cannot begin yet");
         }
         let first = nodes.iter().map(|node| node.origin).min();
-        if self.state().is_some() || first != Some(self.shared.me) || nodes.len() < 2 {
+        // A listed node that has not linked since the start is known to nobody, and would be left out.
+        let lacks_one = nodes.len() <= self.shared.peers_expected().max(1);
+        if self.state().is_some() || first != Some(self.shared.me) || lacks_one {
             return;
         }
         match founding(&nodes) {
