@@ -28,7 +28,8 @@ is 0 metric 1 "$failed"
 largest=$(find archive/n1-* -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2)
 printf damage | dd of="$largest" bs=1 seek=5000 conv=notrunc status=none
 soon is 1 metric 1 "$failed"
-says 'the trial restore has failed: WRONG' ctl 1 status
+# A trial that was under way meets the damage only as it restores. The next one names it before.
+soon says 'the trial restore has failed: WRONG' ctl 1 status
 stop 1
 sed -i 's/^restore-every = .*/restore-every = "1d"/' n1.toml
 daemon 1
